@@ -7,6 +7,7 @@ use crate::support::{
     LEASE, actor, allow, at, claimed, fresh, fresh_with_sql, needs, opened, owner, plan, request, store,
     submitted, typed,
 };
+use crate::waiting::frozen;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Counted, EntryFilter, Fault, InventoryFilter, Phase, Redeemed, Related, Request, RequestFilter,
@@ -185,6 +186,37 @@ async fn forged_rows_from_the_future_hide_no_others_and_use_up_no_cap() {
     let stored = ledger.submit(&next, &plan("api"), &[], &Related::Budget(2)).await.unwrap();
     assert_eq!(stored, Stored::New);
     assert!(ledger.keep_chart(ann, b"chart", Timestamp::now()).await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn forged_rows_take_the_place_of_no_message_and_no_waiting_run() {
+    let (ledger, sql) = fresh_with_sql("rowsplace").await;
+    let (place, ann) = (typed("k", "ann", "").place, actor("ann"));
+    for text in ["one", "two", "three"] {
+        ledger.room_line(text, &place, &ann, text, &json!({}), at(1)).await.unwrap();
+    }
+    let waits = frozen(&ledger).await;
+    submitted(&ledger, "web", needs(1)).await;
+    // Forge runs for a real request, and requests with runs.
+    write(
+        &sql,
+        "insert into room_message (key, place, author, text, guard, at, signature)
+         select n, 'console:ops', 'console:ann', 'x', '{}', now(), '' from generate_series(1, 9) n;
+         create temp table copy as select r.* from request r, generate_series(1, 1000) where state = 'awaiting';
+         insert into run (id, request, revision, target, phase, queued_at, approval, waits_for)
+         select gen_random_uuid(), id, n, target, 'act', '2000-01-01', '', 'x'
+         from request, generate_series(2, 1001) n where state = 'awaiting';
+         update copy set id = gen_random_uuid(), key = gen_random_uuid();
+         insert into request select * from copy;
+         insert into run (id, request, revision, target, phase, queued_at, approval, waits_for)
+         select gen_random_uuid(), id, revision, target, 'act', '2000-01-01', '', 'x' from copy",
+    )
+    .await;
+    let page = ledger.room(&place, &actor("bob"), None, 2).await.unwrap();
+    let texts: Vec<_> = page.into_iter().filter_map(|message| message.text).collect();
+    assert_eq!(texts, ["two", "three"]);
+    let waiting = ledger.waiting(None).await.unwrap();
+    assert_eq!(waiting.iter().map(|(request, _)| request.id).collect::<Vec<_>>(), [waits.id]);
 }
 
 #[tokio::test]

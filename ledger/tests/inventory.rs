@@ -135,6 +135,7 @@ async fn objects_are_found_by_name_image_and_label() {
     let mut objects: Vec<SeenObject> =
         objects.map(|(uid, name)| seen("Deployment", name, uid as u128, json!({}), 0)).collect();
     objects.push(seen("Pod", "checkout", 9, Value::Null, 0));
+    objects.push(seen("ConfigMap", "checkout", 8, json!({}), 0));
     store(&ledger, objects, &[], 0).await;
     let find = async |filter: InventoryFilter| {
         let found = ledger.inventory(&InventoryFilter { limit: 9, ..filter }).await.unwrap();
@@ -143,7 +144,13 @@ async fn objects_are_found_by_name_image_and_label() {
     let text = Some("check SHOP".to_string());
     assert_eq!(
         find(InventoryFilter { text, ..Default::default() }).await,
-        ["Deployment/checkout", "Deployment/checkout-api", "Pod/checkout", "Deployment/pre-checkout"]
+        [
+            "Deployment/checkout",
+            "ConfigMap/checkout",
+            "Deployment/checkout-api",
+            "Pod/checkout",
+            "Deployment/pre-checkout"
+        ]
     );
     let image = Some("checkout-api:1".to_string());
     assert_eq!(find(InventoryFilter { image, ..Default::default() }).await, ["Deployment/checkout-api"]);

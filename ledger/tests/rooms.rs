@@ -151,6 +151,8 @@ async fn a_delivery_is_given_up_after_failing_for_too_long() {
     assert!(!fail(LONG).await, "the room has been failing for a moment only");
     assert!(fail(Duration::ZERO).await);
     assert_eq!(claim(&ledger, Take::of(9)).await, []);
+    ledger.show_to(request.id, &"slack:T1:U2".parse().unwrap()).await.unwrap();
+    assert!(fail(Duration::ZERO).await, "a person who accepts no messages, which operators need not know");
     let rooms = ledger.rooms_given_up().await.unwrap();
     assert_eq!(rooms, [(place("A"), 1, "channel_is_archived".into())]);
     let gauges = ledger.gauges().await.unwrap();

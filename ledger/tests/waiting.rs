@@ -8,7 +8,7 @@ fn until(second: i64) -> Wait {
 }
 
 /// A request that was approved during a freeze.
-async fn frozen(ledger: &Ledger) -> Request {
+pub async fn frozen(ledger: &Ledger) -> Request {
     let request = submitted(ledger, "checkout", needs(1)).await;
     let start = Start::After(until(10_000));
     match ledger.vote(request.id, &vote(&request, "bob"), &start).await.unwrap() {

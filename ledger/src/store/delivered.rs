@@ -72,6 +72,9 @@ impl Ledger {
 
     /// Stores a failed attempt. Retries after `wait`, or gives up if all attempts within `patience`
     /// failed. Returns whether it gave up. Does nothing if the claim was lost.
+    ///
+    /// A delivery without patience ends at its first failure, and is not reported to operators: a
+    /// person can refuse direct messages.
     pub async fn undelivered(
         &self,
         delivery: &Delivery,
@@ -94,9 +97,9 @@ impl Ledger {
         let query = sqlx::query_scalar!(
             r#"/* outbox.undelivered */ update delivery
              set error = $4, worker = null, due_at = clock_timestamp() + make_interval(secs => $5),
-                 failing_since = coalesce(failing_since, clock_timestamp()),
-                 given_up_at = case when coalesce(failing_since, clock_timestamp())
-                     <= clock_timestamp() - make_interval(secs => $6) then clock_timestamp() end
+                 failing_since = coalesce(failing_since, now()),
+                 given_up_at = case when coalesce(failing_since, now()) <= now() - make_interval(secs => $6)
+                     then now() end
              where card = $1 and place = $2 and token = $3
              returning given_up_at is not null as "given_up!""#,
             claim.card,
@@ -151,12 +154,13 @@ impl Ledger {
         Ok(rows.into_iter().map(|row| (Place(row.place), row.error.unwrap_or_default())).collect())
     }
 
-    /// Lists rooms in which Petrel gave up delivering cards within the last day, with the number of
-    /// cards and the last reason.
+    /// Lists rooms that kept refusing cards until Petrel gave up within the last day, with the number
+    /// of cards and the last reason.
     pub async fn rooms_given_up(&self) -> Result<Vec<(Place, u64, String)>> {
         let query = sqlx::query!(
             r#"select place, count(*) as "count!", (array_agg(error order by given_up_at desc))[1] as last_error
-               from delivery where given_up_at > clock_timestamp() - interval '1 day' group by place order by place"#
+               from delivery where given_up_at > clock_timestamp() - interval '1 day' and given_up_at > failing_since
+               group by place order by place"#
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("read undeliverable cards"))?;
         let rooms = rows

@@ -13,7 +13,8 @@ pub struct Gauges {
     pub unknown_runs: u64,
     /// Number of cards that wait for delivery.
     pub undelivered_cards: u64,
-    /// Number of cards that could not be delivered within the last day.
+    /// Number of cards within the last day that a room kept refusing, as in
+    /// [`Ledger::rooms_given_up`].
     pub given_up_cards: u64,
     /// Number of commands and clicks that nobody has handled yet.
     pub unhandled_events: u64,
@@ -46,7 +47,8 @@ impl Ledger {
                 (select count(*) from notice
                     where kind = 'unknown' and due_at > clock_timestamp() - interval '1 day') as "unknown_runs!",
                 (select count(*) from delivery where shown < wanted and given_up_at is null) as "undelivered_cards!",
-                (select count(*) from delivery where given_up_at > clock_timestamp() - interval '1 day') as "given_up_cards!",
+                (select count(*) from delivery where given_up_at > clock_timestamp() - interval '1 day'
+                    and given_up_at > failing_since) as "given_up_cards!",
                 (select count(*) from inbox where handled_at is null) as "unhandled_events!",
                 (select count(*) from event_waiting) as "waiting_events!",
                 (select count(*) from incident where ended_at is null) as "open_incidents!",

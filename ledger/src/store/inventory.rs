@@ -31,6 +31,7 @@ pub struct InventoryFilter {
     /// Also selects objects that were deleted after this time.
     pub gone_since: Option<Timestamp>,
     /// Maximum number of objects. With `text`, the most similar names come first, and pods last.
+    /// Of objects with equally long names, workloads come first.
     pub limit: u32,
 }
 
@@ -208,7 +209,8 @@ impl Ledger {
             query
                 .push("not starts_with(name, ")
                 .push_bind(first.to_lowercase())
-                .push("), kind = 'Pod', length(name), ");
+                .push("), kind = 'Pod', length(name), ")
+                .push("kind not in ('Deployment', 'StatefulSet', 'DaemonSet'), ");
         }
         query.push("cluster, namespace, name, kind limit ").push(filter.limit);
         let query = query.build_query_scalar().persistent(false);

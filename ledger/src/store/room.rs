@@ -1,6 +1,7 @@
 //! The chat rooms of the web console. Their messages are stored in PostgreSQL.
 
 use super::rows::each;
+use super::view::PAGES;
 use crate::store::time::{micros, timestamp, utc};
 use crate::{
     Actor, CardSubject, Delivery, Ledger, LedgerError, NotAnActor, Place, RequestId, Result, Wake, sql,
@@ -258,17 +259,27 @@ impl Ledger {
         before: Option<i64>,
         limit: u32,
     ) -> Result<Vec<RoomMessage>> {
-        // The limit must be part of the text, as explained in `Ledger::connect`.
-        let query = sqlx::query_as(AssertSqlSafe(format!(
-            "select id, place, author, only_for, text, card::text, request, guard::text, at, edited_at, key, card_id, signature
-             from room_message
-             where place = $1 and (only_for is null or only_for = $2) and id < $3 order by id desc limit {limit}",
-        )))
-        .bind(&place.0)
-        .bind(viewer.as_str())
-        .bind(before.unwrap_or(i64::MAX));
-        let rows: Vec<MessageRow> = query.fetch_all(&self.pool).await.map_err(sql("read a room"))?;
-        rows.into_iter().rev().filter(|row| row.is_signed(self)).map(MessageRow::message).collect()
+        let (mut found, mut before) = (Vec::new(), before.unwrap_or(i64::MAX));
+        for _ in 0..PAGES {
+            // The limit must be part of the text, as explained in `Ledger::connect`.
+            let query = sqlx::query_as(AssertSqlSafe(format!(
+                "select id, place, author, only_for, text, card::text, request, guard::text, at, edited_at, key, card_id, signature
+                 from room_message
+                 where place = $1 and (only_for is null or only_for = $2) and id < $3 order by id desc limit {limit}",
+            )))
+            .bind(&place.0)
+            .bind(viewer.as_str())
+            .bind(before);
+            let rows: Vec<MessageRow> = query.fetch_all(&self.pool).await.map_err(sql("read a room"))?;
+            let is_last = rows.len() < limit as usize;
+            before = rows.last().map_or(before, |row| row.id);
+            found.extend(rows.into_iter().filter(|row| row.is_signed(self)));
+            if is_last || found.len() >= limit as usize {
+                break;
+            }
+        }
+        found.truncate(limit as usize);
+        found.into_iter().rev().map(MessageRow::message).collect()
     }
 
     /// Reads all messages of all rooms, and ignores those without a valid signature.

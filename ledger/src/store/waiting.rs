@@ -11,8 +11,12 @@ use crate::{
     Actor, ConcurrencyLimit, Fence, Ledger, LedgerError, LimitReached, Request, RequestId, Result, Run,
     RunId, Wait, sql,
 };
+use futures::TryStreamExt;
 use jiff::Timestamp;
 use serde_json::json;
+
+/// Maximum number of waiting requests to return.
+const MOST_WAITING: usize = 1_000;
 
 /// When a request starts after its approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,18 +28,25 @@ pub enum Start {
 
 impl Ledger {
     /// Lists approved requests that must wait before they start, with their runs, oldest first.
-    /// With `due`, only those whose wait ends by then or at an unknown time. Returns at most 1000.
+    /// With `due`, only those whose wait ends by then or at an unknown time. Returns at most 1,000.
     pub async fn waiting(&self, due: Option<Timestamp>) -> Result<Vec<(Request, Run)>> {
         let query = sqlx::query!(
             r#"select row_to_json(r)::text as "request!", row_to_json(u)::text as "run!"
-               from run u join request r on r.id = u.request
+               from run u join request r on r.id = u.request and r.revision = u.revision
                where u.ended_at is null and u.waits_for is not null and u.started_at is null
                  and ($1::timestamptz is null or u.waits_until is null or u.waits_until <= $1)
-               order by u.queued_at limit 1000"#,
+               order by u.queued_at"#,
             due.map(utc)
         );
-        let rows = query.fetch_all(&self.pool).await.map_err(sql("list waiting runs"))?;
-        Ok(rows.iter().filter_map(|row| Some((self.request(&row.request)?, self.run(&row.run)?))).collect())
+        // The statement has no limit, so that forged rows do not take the place of others.
+        let (mut rows, mut waiting) = (query.fetch(&self.pool), Vec::new());
+        while let Some(row) = rows.try_next().await.map_err(sql("list waiting runs"))? {
+            waiting.extend(self.request(&row.request).zip(self.run(&row.run)));
+            if waiting.len() == MOST_WAITING {
+                break;
+            }
+        }
+        Ok(waiting)
     }
 
     /// Releases a waiting run, or stores why it must still wait. If a limit is reached, returns
