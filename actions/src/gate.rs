@@ -414,6 +414,8 @@ impl Gate {
             request: id,
             at: now,
             may_read: &|scope| readable(policy, &asked, scope),
+            person: &who.person,
+            approved: None,
             ledger: Some(&self.ledger),
         };
         match tokio::time::timeout(PLAN_DEADLINE, action.plan(context)).await {

@@ -10,6 +10,7 @@ pub mod account;
 mod autoscaler;
 pub mod catalogue;
 pub mod cluster;
+mod compute;
 pub mod endpoint;
 pub mod evidence;
 pub mod gate;

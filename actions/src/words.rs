@@ -19,7 +19,9 @@ pub fn step(step: &Step, target: &Target) -> String {
             let time = duration((*within_s).into());
             match all.as_slice() {
                 [Condition::Live { until: None, .. }] => format!("wait {time}"),
-                [Condition::Live { .. }] => format!("wait up to {time}"),
+                [Condition::Live { until: Some(until), .. }] => {
+                    format!("wait up to {time} until {}", shown(until))
+                }
                 all => format!("wait up to {time}: {}", conditions(all, target)),
             }
         }
@@ -31,7 +33,11 @@ pub fn step(step: &Step, target: &Target) -> String {
         Step::Approve { groups, .. } if groups.is_empty() => "ask for approval".into(),
         Step::Approve { groups, .. } => format!("ask {} for approval", groups.join(" or ")),
         Step::NoUndo => "earlier steps can no longer be undone".into(),
-        Step::OnStop { .. } => "clean up if the run stops early".into(),
+        Step::OnStop { steps, .. } => {
+            let steps = steps.iter().filter(|step| !matches!(step, Step::Wait { .. }));
+            let steps: Vec<String> = steps.map(|step| self::step(step, target)).collect();
+            format!("prepare for an early stop: {}", steps.join(", then "))
+        }
         Step::Notify { room, .. } => format!("tell {room}"),
         Step::Script { command, .. } => format!("run {} in the sandbox", command[0]),
         Step::OnHost { node, .. } => format!("run a command on {}", name(node)),
@@ -42,15 +48,11 @@ pub fn step(step: &Step, target: &Target) -> String {
 }
 
 /// Describes a step like [`step`], with all details that people approve.
-/// The details are the conditions of waits, the names of drained nodes, and the cleanup steps.
+/// The details are the failures that end waits, the names of drained nodes, and all cleanup steps.
 pub fn whole_step(step: &Step, target: &Target) -> String {
     let details = match step {
         Step::Wait { conditions, .. } => match conditions.as_slice() {
-            [Condition::Live { until, fails, .. }] => {
-                let until = until.as_ref().map(|until| format!(" until {}", shown(until)));
-                let fails = fails.as_ref().map(|fails| format!("; fails if {}", shown(fails)));
-                until.unwrap_or_default() + &fails.unwrap_or_default()
-            }
+            [Condition::Live { fails: Some(fails), .. }] => format!("; fails if {}", shown(fails)),
             _ => String::new(),
         },
         Step::Drain { nodes, .. } if nodes.len() > 1 => {
@@ -60,7 +62,7 @@ pub fn whole_step(step: &Step, target: &Target) -> String {
         Step::OnStop { when, steps } => {
             let when = when.as_ref().map(|when| format!(" and {}", shown(when))).unwrap_or_default();
             let steps: Vec<String> = steps.iter().map(|step| whole_step(step, target)).collect();
-            format!("{when}: {}", steps.join(", then "))
+            return format!("clean up if the run stops early{when}: {}", steps.join(", then "));
         }
         _ => String::new(),
     };
@@ -102,5 +104,27 @@ fn name(object: &ObjectRef, target: &Target) -> String {
             format!("{} {other}/{}", object.kind, object.name)
         }
         _ => format!("{} {}", object.kind, object.name),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ledger::testing;
+
+    #[test]
+    fn the_steps_of_a_runbook_say_what_they_wait_for_and_clean_up() {
+        let target = testing::target("checkout");
+        let live = |until: &str, fails: &str| {
+            let [until, fails] = [until, fails].map(|text| Some(Formula::Value(text.into())));
+            Condition::Live { until, fails, show: None }
+        };
+        let wait = Step::Wait { conditions: vec![live("it is ready", "it is broken")], within_s: 900 };
+        assert_eq!(step(&wait, &target), "wait up to 15m until \"it is ready\"");
+        let whole = "wait up to 15m until \"it is ready\"; fails if \"it is broken\"";
+        assert_eq!(whole_step(&wait, &target), whole);
+        let delete = Step::Delete { object: testing::object("move"), grace_period_seconds: None };
+        let on_stop = Step::OnStop { when: None, steps: vec![wait, delete] };
+        assert_eq!(step(&on_stop, &target), "prepare for an early stop: delete Deployment move");
     }
 }

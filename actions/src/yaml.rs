@@ -6,6 +6,10 @@ use granit_parser::{Event, Marker, Parser, ScalarStyle, ScanError, Span};
 use serde_json::Value;
 use std::ops::Range;
 
+/// Maximum number of values that the aliases of a document can add.
+/// Nested aliases could otherwise turn 300 bytes into hundreds of thousands of values.
+pub const MOST_ALIASED: usize = 10_000;
+
 #[derive(Debug, PartialEq)]
 pub enum Node {
     Scalar {

@@ -82,9 +82,9 @@ pub enum MemberKind {
 impl std::fmt::Display for MemberKind {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            MemberKind::Naive => f.write_str("naive"),
+            MemberKind::Naive => f.write_str("last value repeated"),
             MemberKind::Recent { window } => write!(f, "median of the last {window}"),
-            MemberKind::SeasonalNaive => f.write_str("seasonal naive"),
+            MemberKind::SeasonalNaive => f.write_str("last season repeated"),
             MemberKind::SeasonalMedian { period } => write!(f, "median of seasons of {period}"),
             MemberKind::Smoothing => f.write_str("exponential smoothing"),
             MemberKind::Theta => f.write_str("theta"),

@@ -8,7 +8,7 @@ use crate::policy::Scope;
 use crate::runbook::Runbook;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use ledger::{Blast, Flow, Ledger, Plan, RequestId, Risk, Target, Verify};
+use ledger::{Blast, Flow, Ledger, Person, Plan, RequestId, Risk, Target, Verify};
 use serde_json::{Map, Value};
 
 pub trait Action: Send + Sync {
@@ -92,6 +92,10 @@ pub struct PlanContext<'a> {
     /// Fails if the requester may not `describe` an object.
     /// Actions that read other objects must call it, because the plan shows them (G13).
     pub may_read: &'a (dyn Fn(&Scope) -> Result<(), String> + Sync),
+    /// The person who asks for the change.
+    pub person: &'a Person,
+    /// The approved Helm chart, if its request is planned again. Random values would differ.
+    pub approved: Option<&'a Value>,
     /// Access to stored versions of objects. `None` only in tests without a database.
     pub ledger: Option<&'a Ledger>,
 }
@@ -129,6 +133,9 @@ pub enum PlanError {
     /// The target is already as requested.
     #[error("nothing to do: {0}")]
     Nothing(String),
+    /// Petrel has too much to do. The same request can succeed soon.
+    #[error("{0}")]
+    Busy(String),
     /// The cluster did not respond, or refused the dry run.
     #[error(transparent)]
     Cluster(#[from] ClusterError),

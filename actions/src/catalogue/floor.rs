@@ -54,11 +54,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     let is_last = index == floors.last();
     if *now == due && !is_last {
-        return Err(PlanError::Nothing(format!("the floor is {due}, as scheduled")));
+        return Err(PlanError::Nothing(format!("the minimum is {due}, as scheduled")));
     }
     if hpa["spec"]["maxReplicas"].as_u64().is_some_and(|most| most < due.into()) {
         return Err(PlanError::Invalid(format!(
-            "the HPA's maximum is below the floor of {due}; raise it first"
+            "the HPA's maximum is below the scheduled minimum of {due}; raise it first"
         )));
     }
     let mut body = json!({"spec": {"minReplicas": due}});
@@ -84,7 +84,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         within_s: subject.rollout_within_s(due),
     };
     let summary =
-        format!("set the floor of HPA {} of {} from {now} to {due}{end}", object.name, subject.words());
+        format!("set the minimum of HPA {} of {} from {now} to {due}{end}", object.name, subject.words());
     Ok(Plan {
         steps: vec![patch(body)],
         diff: diff(hpa, &after, true),

@@ -2,10 +2,12 @@
 //! The plan contains everything that a chart creates, so people approve exactly these objects.
 
 use super::definition::RELEASE;
-use super::helm_impact::{Objects, changes, differences, hooked, hooks, impact, is_shown};
+use super::helm_impact::{
+    Hooked, Objects, changes, check_hooks, differences, hooked, hooks, impact, is_shown, without_values,
+};
 use super::prelude::*;
-use crate::cluster::Cluster;
 use crate::helm::{self, Release, Rendered, Revision};
+use crate::objects::Secrets;
 use crate::policy::Scope;
 use crate::secret::{hide, is_secret_field};
 use ledger::{Flow, UndoWhen};
@@ -146,7 +148,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let is_base = |(known, _): &&(Revision, String)| action != "helm-upgrade" || known.status == "deployed";
     let base = history.iter().find(is_base).or(history.first());
     let before = match base {
-        Some(base) => Some(content(cluster, base).await?),
+        Some(base) => Some(content(&context, base).await?),
         None => None,
     };
     let base = base.map(|(base, _)| base).zip(before.as_ref());
@@ -166,6 +168,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     created.extend(helm::objects(cluster, &namespace, &new.definitions).await?);
     let new_objects = unique(created)?;
     let mut hooked = hooked(&context, &namespace, old, new).await?;
+    let is_old = |one: &&Hooked<'_>| old.hooks.contains(one.hook);
+    let old_hooked: BTreeSet<ObjectRef> =
+        hooked.iter().filter(is_old).map(|one| one.object.clone()).collect();
     let contained = old_objects.keys().chain(new_objects.keys()).chain(hooked.iter().map(|one| &one.object));
     let contained: BTreeSet<&ObjectRef> = contained.collect();
     let objects: Vec<ObjectRef> = [&release].into_iter().chain(contained).cloned().collect();
@@ -174,12 +179,14 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         (context.may_read)(&scope).map_err(PlanError::Invalid)?;
     }
     let changes = changes(&context, &old_objects, &new_objects).await?;
-    let mut diff = differences(&namespace, &changes, &old.config, &new.config);
+    let shown = without_values(&old.config, &new.config);
+    let mut diff = differences(&namespace, &changes, &old.config, &new.config, &shown);
     if diff.is_empty() && old.hooks == new.hooks && action == "helm-upgrade" {
         return Err(PlanError::Nothing(format!("release {} has this chart and these values", release.name)));
     }
     hooked.retain(|one| is_shown(action, one.hook, old, new));
-    diff.push_str(&hooks(&namespace, &hooked));
+    check_hooks(&context, &changes, &old_hooked, &mut hooked).await?;
+    diff.push_str(&hooks(&namespace, &hooked, &shown));
     let mut blast = Blast::default();
     let mut verify = Verify { conditions: Vec::new(), within_s: PATIENCE_S };
     impact(&context, &changes, &hooked, &mut blast, &mut verify).await?;
@@ -211,13 +218,19 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 }
 
 /// Returns the content of a revision. Fails if it does not have the digest that the plan contains.
-async fn content(cluster: &Cluster, (revision, digest): &(Revision, String)) -> Result<Release> {
-    let content = revision.read(cluster).await?;
+async fn content(context: &PlanContext<'_>, (revision, digest): &(Revision, String)) -> Result<Release> {
+    let content = revision.read(context.cluster).await?;
     if content.digest() != *digest {
         let why = format!("somebody is changing release {} now; try again later", revision.release);
         return Err(PlanError::Invalid(why));
     }
-    helm::normalized(cluster, content).await.map_err(PlanError::Invalid)
+    let _turn = helm::turn(context.person).await.ok_or_else(busy)?;
+    helm::normalized(context.cluster, content).await.map_err(PlanError::Invalid)
+}
+
+fn busy() -> PlanError {
+    let why = "Petrel still renders other charts, and only one at a time for each person; try again soon";
+    PlanError::Busy(why.into())
 }
 
 /// Fails if the release contains an object twice, because Helm would apply both.
@@ -263,7 +276,7 @@ async fn next(
             let Some(to) = history[1..].iter().find(is_it) else {
                 return invalid("there is no such earlier revision; `release` lists them".into());
             };
-            Ok(rollback(release, base.number, before, to.0.number, content(context.cluster, to).await?))
+            Ok(rollback(release, base.number, before, to.0.number, content(context, to).await?))
         }
         _ => Ok(Next {
             command: vec!["uninstall".into()],
@@ -279,7 +292,8 @@ async fn next(
 async fn install(context: &PlanContext<'_>, release: &ObjectRef) -> Result<Next> {
     let command = vec!["install".to_string()];
     let version = context.parameters["version"].as_str();
-    let Rendered { release: after, chart, reads } = render(context, release, &command, version).await?;
+    let Rendered { release: after, chart, reads } =
+        render(context, release, &command, version, &Value::Null).await?;
     Ok(Next {
         summary: format!("install {} as release {}", after.chart_name(), release.name),
         command,
@@ -300,7 +314,8 @@ async fn upgrade(
     let version = context.parameters["version"].as_str().or(installed);
     let command = with_force("upgrade", before);
     let trial = [&command[..], &["--reset-then-reuse-values".to_string()]].concat();
-    let Rendered { release: after, chart, reads } = render(context, release, &trial, version).await?;
+    let Rendered { release: after, chart, reads } =
+        render(context, release, &trial, version, &before.config).await?;
     // After a failure, Helm compares with an earlier revision.
     let reads = (before.info.status == "deployed").then_some(reads);
     let (from, to) = (before.chart_name(), after.chart_name());
@@ -341,12 +356,19 @@ fn with_force(command: &str, content: &Release) -> Vec<String> {
     std::iter::once(command).chain(force).map(String::from).collect()
 }
 
+/// Renders the chart, or returns the approved one. `old_values` are those of the release.
 async fn render(
     context: &PlanContext<'_>,
     release: &ObjectRef,
     command: &[String],
     version: Option<&str>,
+    old_values: &Value,
 ) -> Result<Rendered> {
+    if let Some(chart) = context.approved
+        && let Some(release) = helm::approved_release(chart)
+    {
+        return Ok(Rendered { release, chart: chart.clone(), reads: 0 });
+    }
     let name = context.parameters["chart"].as_str().unwrap_or_default();
     let chart = helm::fetch(context.ledger, name, version).await.map_err(PlanError::Invalid)?;
     let mut command = command.to_vec();
@@ -354,7 +376,11 @@ async fn render(
         command.extend(["--set".to_string(), format!("{name}={}", value.as_str().unwrap_or_default())]);
     }
     let values = context.parameters["values"].as_str().unwrap_or_default();
-    helm::render(context.cluster, release, &command, &chart, values).await.map_err(PlanError::Invalid)
+    // The chart can write its values into an error.
+    let secrets = Secrets::of([old_values, &context.parameters["values"]]);
+    let _turn = helm::turn(context.person).await.ok_or_else(busy)?;
+    let rendered = helm::render(context.cluster, release, &command, &chart, values).await;
+    rendered.map_err(|why| PlanError::Invalid(secrets.hide(&why)))
 }
 
 #[cfg(test)]

@@ -5,9 +5,10 @@ use super::change::{merge_patch, three_way};
 use super::prelude::*;
 use crate::cluster::ClusterError;
 use crate::helm::{self, Hook, Release};
-use crate::objects::{configured, diff, diff_new, diff_removed, text};
+use crate::objects::{CHANGED, MAY_RUN, Secrets, configured, diff, diff_new, diff_removed, text};
+use crate::secret::{HIDDEN, may_run};
 use futures::future::try_join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How many dry runs Petrel sends to the cluster at the same time.
 const AT_ONCE: usize = 10;
@@ -19,6 +20,8 @@ pub struct Hooked<'a> {
     pub hook: &'a Hook,
     pub object: ObjectRef,
     pub document: Value,
+    /// True if a hook that is not part of this release has created the object.
+    pub is_foreign: bool,
 }
 
 /// Returns the objects of all hooks of two releases.
@@ -31,7 +34,8 @@ pub async fn hooked<'a>(
     let mut all = Vec::new();
     for hook in old.hooks.iter().chain(new.hooks.iter().filter(|hook| !old.hooks.contains(hook))) {
         let objects = helm::objects(context.cluster, namespace, &hook.manifest).await?;
-        all.extend(objects.into_iter().map(|(object, document)| Hooked { hook, object, document }));
+        let hooked = |(object, document)| Hooked { hook, object, document, is_foreign: false };
+        all.extend(objects.into_iter().map(hooked));
     }
     Ok(all)
 }
@@ -59,6 +63,42 @@ pub async fn changes(context: &PlanContext<'_>, old: &Objects, new: &Objects) ->
     Ok(changes)
 }
 
+/// Finds objects of hooks that exist already. `old` are the objects of the release's current hooks.
+/// Fails if such an object does not come from a hook.
+/// Helm does not check that, and would overwrite or delete objects of other people.
+pub async fn check_hooks(
+    context: &PlanContext<'_>,
+    changes: &[Change],
+    old: &BTreeSet<ObjectRef>,
+    hooks: &mut [Hooked<'_>],
+) -> Result<()> {
+    for some in hooks.chunks_mut(AT_ONCE) {
+        let found = try_join_all(some.iter().map(|one| find(context, &one.object))).await?;
+        for (Hooked { object, is_foreign, .. }, live) in some.iter_mut().zip(found) {
+            // A new version of a chart can turn an object into a hook. The diff shows its deletion.
+            let is_removed = |change: &Change| change.object == *object && change.after.is_null();
+            let Some(live) = live.filter(|_| !changes.iter().any(is_removed)) else { continue };
+            if live["metadata"]["annotations"]["helm.sh/hook"].is_null() {
+                return Err(PlanError::Invalid(format!(
+                    "{} exists already, and a hook of the chart would overwrite or delete it; rename the hook",
+                    label(object, context.target.namespace.as_deref())
+                )));
+            }
+            *is_foreign = !old.contains(object);
+        }
+    }
+    Ok(())
+}
+
+/// Returns an object in the cluster.
+/// Returns `None` also if the cluster does not have its kind yet, because the release defines it.
+async fn find(context: &PlanContext<'_>, object: &ObjectRef) -> Result<Option<Value>> {
+    match context.cluster.find(object).await {
+        Err(ClusterError::NotFound { .. }) => Ok(None),
+        found => Ok(found?),
+    }
+}
+
 /// Compares an object in the cluster with the object that `helm` creates from it.
 /// If `helm` deletes the object, `after` is null.
 async fn attempt(
@@ -67,11 +107,7 @@ async fn attempt(
     old: Option<&Value>,
     new: Option<&Value>,
 ) -> Result<Option<Change>> {
-    let live = match context.cluster.find(object).await {
-        // The cluster does not have this kind yet, because the release itself defines it.
-        Err(ClusterError::NotFound { .. }) => None,
-        found => found?,
-    };
+    let live = find(context, object).await?;
     let after = match (&live, new) {
         (None, None) => return Ok(None),
         (None, Some(new)) => new.clone(),
@@ -99,17 +135,40 @@ async fn attempt(
     Ok(Some(Change { object: object.clone(), before: live, after, body: Value::Null }))
 }
 
+/// Returns a function that hides the secrets from the values of two releases in an object.
+/// Charts can write them, for example, into a ConfigMap.
+pub fn without_values(old: &Value, new: &Value) -> impl Fn(&Value) -> Value + use<> {
+    let (known, all) = (Secrets::of([old]), Secrets::of([old, new]));
+    let is_first = old.is_null();
+    move |object| {
+        let mut object = object.clone();
+        all.replace_in(&mut object, &|secret| match known.contains(secret) {
+            false if may_run(secret) => MAY_RUN,
+            false if !is_first => CHANGED,
+            _ => HIDDEN,
+        });
+        object
+    }
+}
+
 /// Returns the diff of all objects and of the values, without secrets.
-pub fn differences(namespace: &str, changes: &[Change], old_values: &Value, new_values: &Value) -> String {
+/// `shown` comes from [`without_values`].
+pub fn differences(
+    namespace: &str,
+    changes: &[Change],
+    old_values: &Value,
+    new_values: &Value,
+    shown: &dyn Fn(&Value) -> Value,
+) -> String {
     let values = |values: &Value| json!({"values": values});
     let mut all = section("values", &diff(&values(old_values), &values(new_values), true));
     for Change { object, before, after, .. } in changes {
         let lines = match before {
-            None => diff_new(after),
+            None => diff_new(&shown(after)),
             Some(_) if after.is_null() => {
                 diff_removed(&json!({"kind": object.kind, "metadata": {"name": object.name}}))
             }
-            Some(before) => diff(before, after, true),
+            Some(before) => diff(&shown(before), &shown(after), true),
         };
         all.push_str(&section(&label(object, Some(namespace)), &lines));
     }
@@ -117,10 +176,13 @@ pub fn differences(namespace: &str, changes: &[Change], old_values: &Value, new_
 }
 
 /// Returns the complete hooks for the diff, because `helm` creates them again each time.
-pub fn hooks(namespace: &str, hooks: &[Hooked<'_>]) -> String {
-    let lines = |Hooked { hook, object, document }: &Hooked<'_>| {
+pub fn hooks(namespace: &str, hooks: &[Hooked<'_>], shown: &dyn Fn(&Value) -> Value) -> String {
+    let lines = |Hooked { hook, object, document, is_foreign }: &Hooked<'_>| {
         let name = label(object, Some(namespace));
-        section(&format!("hook {name}: {}", hook.events.join(", ")), &diff_new(document))
+        let new = section(&format!("hook {name}: {}", hook.events.join(", ")), &diff_new(&shown(document)));
+        // A removed line, because approvals do not cover the notes of a plan.
+        let replaced = if *is_foreign { "-# the object of another hook\n" } else { "" };
+        new + replaced
     };
     hooks.iter().map(lines).collect()
 }
@@ -175,18 +237,16 @@ pub async fn impact(
     let counts = counts.iter().filter(|(count, _)| *count > 0);
     let counts: Vec<String> = counts.map(|(count, what)| format!("{count} {what}")).collect();
     blast.facts.push((Blast::OBJECTS.into(), counts.join(", ")));
-    for Hooked { hook, object, document } in hooks {
+    for Hooked { object, document, is_foreign, .. } in hooks {
         if POWERFUL.contains(&object.kind.as_str()) {
             blast.notes.push(format!("a hook creates {}", label(object, namespace)));
         }
         let created =
             Change { object: object.clone(), before: None, after: document.clone(), body: Value::Null };
         blast.notes.extend(takes_node(&created));
-        let replaces = hook.delete_policies.iter().any(|policy| policy == helm::REPLACES);
-        let live = if replaces { context.cluster.find(object).await.ok().flatten() } else { None };
-        // Helm may replace objects of its earlier hooks.
-        if live.is_some_and(|live| live["metadata"]["annotations"]["helm.sh/hook"].is_null()) {
-            blast.notes.push(format!("a hook deletes {} and creates it again", label(object, namespace)));
+        if *is_foreign {
+            let name = label(object, namespace);
+            blast.notes.push(format!("a hook replaces {name}, which another hook has created"));
         }
     }
     Ok(())
@@ -214,8 +274,8 @@ mod tests {
             change("ConfigMap", "web", Some(json!({"LEVEL": "info"})), Some(json!({"LEVEL": "debug"}))),
             change("ConfigMap", "old", Some(json!({})), None),
         ];
-        let text =
-            differences("other", &changes, &Value::Null, &json!({"level": "debug", "password": "hunter2"}));
+        let values = json!({"level": "debug", "password": "hunter2"});
+        let text = differences("other", &changes, &Value::Null, &values, &Value::clone);
         for part in [
             "@@ values @@",
             "+  level: debug",
@@ -226,7 +286,7 @@ mod tests {
             assert!(text.contains(part), "{part}: {text}");
         }
         assert!(!text.contains("hunter"), "{text}");
-        assert_eq!(differences("shop", &[], &Value::Null, &Value::Null), "");
+        assert_eq!(differences("shop", &[], &Value::Null, &Value::Null, &Value::clone), "");
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Parses manifest files.
 
+use crate::compute::compute;
 use crate::objects::{configured, text};
-use crate::yaml::without_lists;
+use crate::yaml::{MOST_ALIASED, without_lists};
 use serde_json::Value;
 
 /// Maximum size of a file in bytes.
@@ -16,8 +17,16 @@ pub fn read(file: &str) -> Result<Vec<Value>, String> {
     if file.len() > LARGEST {
         return Err("the file has more than 1 MB".into());
     }
-    // Like Kubernetes, read 0644 as an octal number.
-    let options = serde_saphyr::options! { legacy_octal_numbers: true };
+    compute(file.len(), || parse(file))
+}
+
+fn parse(file: &str) -> Result<Vec<Value>, String> {
+    let options = serde_saphyr::options! {
+        // Like Kubernetes, read 0644 as an octal number.
+        legacy_octal_numbers: true,
+        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MOST_ALIASED },
+        budget: serde_saphyr::budget! { max_total_scalar_bytes: LARGEST },
+    };
     let documents: Vec<Value> =
         serde_saphyr::from_multiple_with_options(file, options).map_err(|error| match error.location() {
             Some(at) => format!("the file is not valid YAML in line {}, column {}", at.line(), at.column()),
@@ -79,6 +88,18 @@ mod tests {
                 .len(),
             1
         );
+    }
+
+    #[test]
+    fn aliases_cannot_make_a_small_file_large() {
+        let list = |name: &str, item: &str| format!("{name}: &{name} [{}]\n", [item; 9].join(", "));
+        let file = |more: &str| format!("{more}apiVersion: v1\nkind: Pod\nmetadata: {{name: a}}\n");
+        let nested = [("a", "x"), ("b", "*a"), ("c", "*b"), ("d", "*c"), ("e", "*d")];
+        let lists: Vec<String> = nested.iter().map(|(name, item)| list(name, item)).collect();
+        assert_eq!(read(&file(&lists[..3].concat())).unwrap().len(), 1);
+        assert!(read(&file(&lists.concat())).is_err());
+        let long = format!("a: &a {}\n", "x".repeat(LARGEST / 5));
+        assert!(read(&file(&[long, list("b", "*a")].concat())).is_err());
     }
 
     #[test]

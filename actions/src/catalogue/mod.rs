@@ -44,6 +44,7 @@ mod temporary;
 mod watch;
 mod workload;
 
+use crate::compute::compute;
 use crate::objects::{MAY_RUN, mask_object};
 use ledger::{Keys, Plan, Risk, Shown, changed_lines};
 use serde_json::Value;
@@ -98,7 +99,7 @@ pub fn catalogue() -> Vec<&'static dyn Action> {
 
 /// Returns the plan without secrets, as people see it, and the digest that they approve.
 pub fn shown(plan: &Plan, keys: &Keys) -> Shown {
-    let mut shown = plan.shown(keys, mask_object);
+    let mut shown = compute(plan.diff.len(), || plan.shown(keys, mask_object));
     shown.plan.parameters = open(&plan.action, &plan.parameters);
     if changed_lines(&plan.diff).iter().any(|line| line.starts_with('+') && line.contains(MAY_RUN)) {
         shown.plan.risk = Risk::High;

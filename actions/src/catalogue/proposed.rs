@@ -60,6 +60,8 @@ pub(super) fn proposal<'a>(cluster: &'a Cluster, request: &'a Request) -> Option
         request: request.id,
         at: request.created_at,
         may_read: &|_| Ok(()),
+        person: &request.ask.person,
+        approved: None,
         ledger: None,
     })
 }

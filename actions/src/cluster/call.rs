@@ -109,16 +109,7 @@ impl Cluster {
                 tracing::Span::current().record("http.response.status_code", answered.0.as_u16());
                 answered
             }
-            Ok(Err(error)) => {
-                if let kube::Error::Service(inner) = &error
-                    && let Some(auth) = inner.downcast_ref::<kube::client::AuthError>()
-                {
-                    // The call was not sent, so the failure says nothing about the cluster.
-                    self.answered();
-                    return Err(self.other(connect::sign_in_failed(auth)));
-                }
-                return Err(self.lost(answer::chain(&error)));
-            }
+            Ok(Err(error)) => return Err(self.failed(&error)),
             Err(_) => return Err(self.lost(format!("no answer within {} s", call.timeout.as_secs()))),
         };
         self.answered();
@@ -172,6 +163,18 @@ impl Cluster {
     /// Tells the circuit breaker that the cluster has responded.
     pub(super) fn answered(&self) {
         self.breaker(|breaker| breaker.answered());
+    }
+
+    /// Returns the error for a call without a response, and tells the circuit breaker.
+    pub(super) fn failed(&self, error: &kube::Error) -> ClusterError {
+        if let kube::Error::Service(inner) = error
+            && let Some(auth) = inner.downcast_ref::<kube::client::AuthError>()
+        {
+            // The call was not sent, so the failure says nothing about the cluster.
+            self.answered();
+            return self.other(connect::sign_in_failed(auth));
+        }
+        self.lost(answer::chain(error))
     }
 
     /// Tells the circuit breaker that the cluster has not responded.

@@ -1,20 +1,29 @@
 //! Creates a client from the configuration of a cluster.
 
 use super::{answer::chain, bounded::Bounded, config::ClusterConfig};
+use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{Request, Response, StatusCode};
 use hyper_util::client::proxy::matcher::Matcher;
+use jiff::Timestamp;
 use kube::client::{AuthError, Body};
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde_json::{Value, json};
+use std::process::Stdio;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
+use tokio::process::Command;
 use tokio::runtime::Handle;
+use tokio::time::timeout;
 
 /// Seconds after which an API server ends a watch, and the watcher starts the next one.
 /// If a watch does not end in time, its connection is dead. Only this shows it, so keep it short.
 pub(crate) const WATCH_S: u32 = 60;
 /// Timeout for data on a watcher's connection.
 const SILENCE: Duration = Duration::from_secs(WATCH_S as u64 + 10);
+/// A credentials plugin may take this many times as long as a call.
+const PLUGIN_TAKES: u32 = 6;
 
 /// Installs ring as the TLS provider of the process. Repeated calls do nothing.
 /// `main` and tests call this before they create a client.
@@ -50,7 +59,8 @@ pub async fn certificate(config: &ClusterConfig) -> Option<Vec<u8>> {
     seen.peer_certificate().map(<[u8]>::to_vec)
 }
 
-/// Creates a client that reads its credentials again after a 401 response, and retries once.
+/// Creates a client that reads its credentials again when they expire.
+/// It also does so after a 401 response, and retries once.
 /// The retry is safe for writes, because API servers check credentials before anything else.
 fn renewing(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle) -> Result<Client, String> {
     let _entered = runtime.enter();
@@ -82,20 +92,23 @@ impl Connection {
         let (parts, body) = request.into_parts();
         let again = body.try_clone().map(|body| Request::from_parts(parts.clone(), body));
         let (version, client) = self.current();
-        let answer = client.send(Request::from_parts(parts, body)).await?;
-        let Some(again) = again.filter(|_| answer.status() == StatusCode::UNAUTHORIZED) else {
-            return Ok(answer);
-        };
-        // Wait at most half the call's timeout for new credentials. Then return the 401 response.
-        let patience = Duration::from_secs(self.config.timeout_s.max(1)) / 2;
-        match tokio::time::timeout(patience, self.renewed(version)).await {
-            Ok(Ok(client)) => client.send(again).await,
-            Ok(Err(error)) => {
-                tracing::warn!(cluster = self.config.name, error, "could not renew the credentials");
-                Ok(answer)
-            }
-            Err(_) => Ok(answer),
+        if client.valid_until().is_some_and(|until| until <= Timestamp::now()) {
+            return self.renewed_soon(version).await?.send(Request::from_parts(parts, body)).await;
         }
+        let answer = client.send(Request::from_parts(parts, body)).await?;
+        match again.filter(|_| answer.status() == StatusCode::UNAUTHORIZED) {
+            Some(again) => self.renewed_soon(version).await?.send(again).await,
+            None => Ok(answer),
+        }
+    }
+
+    /// Like [`Connection::renewed`], but waits at most half the timeout of a call.
+    /// After an error, a later call can succeed.
+    async fn renewed_soon(self: &Arc<Self>, version: u64) -> Result<Client, kube::Error> {
+        let patience = Duration::from_secs(self.config.timeout_s.max(1)) / 2;
+        let renewed = timeout(patience, self.renewed(version)).await;
+        let renewed = renewed.unwrap_or_else(|_| Err("cannot sign in: still waiting for credentials".into()));
+        renewed.map_err(|why| kube::Error::Service(AuthError::AuthExec(why).into()))
     }
 
     fn current(&self) -> (u64, Client) {
@@ -124,13 +137,64 @@ impl Connection {
 fn connect(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle) -> Result<Client, String> {
     let _entered = runtime.enter();
     let mut kube = read(config, runtime)?;
+    let takes = Duration::from_secs(config.timeout_s.max(1)) * PLUGIN_TAKES;
+    let valid_until = runtime.block_on(sign_in(&mut kube.auth_info, takes)).map_err(|why| {
+        format!("cannot sign in: the credentials plugin of the kubeconfig {why}; run it by hand to see why")
+    })?;
     kube.read_timeout = silence;
     // Restart the read timeout with each call, so that idle connections stay open.
     kube.reset_reader_on_write = true;
-    Client::try_from(kube).map_err(|error| match error {
+    let client = Client::try_from(kube).map_err(|error| match error {
         kube::Error::Auth(error) => sign_in_failed(&error),
         error => format!("cannot connect: {}", chain(&error)),
-    })
+    })?;
+    Ok(client.with_valid_until(valid_until))
+}
+
+/// Runs the credentials plugin of a kubeconfig, and replaces it by the credentials that it prints.
+/// Returns when they expire.
+/// kube can run plugins too, but has no time limit.
+/// If a plugin hangs, each call would start another one.
+async fn sign_in(auth: &mut AuthInfo, takes: Duration) -> Result<Option<Timestamp>, String> {
+    // A token in the kubeconfig has precedence, as in kubectl.
+    let Some(plugin) = auth.exec.take().filter(|_| auth.token.is_none()) else { return Ok(None) };
+    let variables = plugin.env.iter().flatten();
+    let variables = variables.filter_map(|pair| Some((pair.get("name")?, pair.get("value")?)));
+    let spec = json!({"interactive": false, "cluster": plugin.cluster});
+    let info = json!({"apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": spec});
+    let child = Command::new(plugin.command.unwrap_or_default())
+        .args(plugin.args.iter().flatten())
+        .envs(variables)
+        .env("KUBERNETES_EXEC_INFO", info.to_string())
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        // The output may contain credentials (G12).
+        .stderr(Stdio::null())
+        .process_group(0)
+        .spawn()
+        .map_err(|error| format!("does not start: {error}"))?;
+    let group = child.id().and_then(|id| Pid::from_raw(id as i32));
+    let Ok(ended) = timeout(takes, child.wait_with_output()).await else {
+        // Also end the programs that the plugin has started.
+        let _ = group.map(|group| kill_process_group(group, Signal::KILL));
+        return Err(format!("did not end within {} s", takes.as_secs()));
+    };
+    let ended = ended.map_err(|error| format!("failed: {error}"))?;
+    if !ended.status.success() {
+        return Err(format!("failed ({})", ended.status));
+    }
+    // Some plugins print YAML.
+    let printed: Value = serde_saphyr::from_slice(&ended.stdout).unwrap_or_default();
+    let text = |field: &str| printed["status"][field].as_str();
+    let certificate = text("clientCertificateData").zip(text("clientKeyData"));
+    auth.token = text("token").map(Into::into);
+    if let Some((certificate, key)) = certificate {
+        auth.client_certificate_data = Some(BASE64_STANDARD.encode(certificate));
+        auth.client_key_data = Some(BASE64_STANDARD.encode(key).into());
+    } else if auth.token.is_none() {
+        return Err("printed no readable credentials".into());
+    }
+    Ok(text("expirationTimestamp").and_then(|at| at.parse().ok()))
 }
 
 fn read(config: &ClusterConfig, runtime: &Handle) -> Result<Config, String> {
@@ -193,11 +257,14 @@ pub fn cluster_of<'a>(
 }
 
 /// Describes a failed login to a cluster.
-/// Leaves out the output of credential plugins, which may contain credentials (G12).
+/// Leaves out the output of programs, which may contain credentials (G12).
 pub fn sign_in_failed(error: &AuthError) -> String {
     match error {
-        AuthError::AuthExecRun { out, .. } => format!("cannot sign in: the credentials plugin of the kubeconfig failed ({}); run it by hand to see why", out.status),
-        AuthError::AuthExecParse(_) => "cannot sign in: the credentials plugin of the kubeconfig printed no readable credentials; run it by hand to see why".into(),
+        AuthError::AuthExec(why) => why.clone(),
+        AuthError::AuthExecRun { out, .. } => format!(
+            "cannot sign in: the credentials plugin of the kubeconfig failed ({}); run it by hand to see why",
+            out.status
+        ),
         error => format!("cannot sign in: {}", chain(error)),
     }
 }

@@ -84,7 +84,7 @@ impl Cluster {
                 let what = format!("Pod {}", pod.name);
                 return Err(answer::refusal(self.name(), &what, status.code, &body, false));
             }
-            Ok(Err(error)) => return Err(self.lost(answer::chain(&error))),
+            Ok(Err(error)) => return Err(self.failed(&error)),
             Err(_) => return Err(self.lost(format!("no answer within {} s", self.timeout().as_secs()))),
         };
         self.answered();

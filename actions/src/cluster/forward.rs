@@ -1,6 +1,5 @@
 //! Forwards API calls of another program, such as `helm`.
 
-use super::answer::chain;
 use super::call;
 use super::error::{ClusterError, Result};
 use super::registry::Cluster;
@@ -26,8 +25,7 @@ impl Cluster {
             .filter_map(|name| Some((headers.get(&name)?, name)))
             .fold(request, |request, (value, name)| request.header(name, value));
         let request = request.header(USER_AGENT, call::USER_AGENT).body(Body::from(body)).map_err(other)?;
-        let (parts, body) =
-            client.send(request).await.map_err(|error| self.lost(chain(&error)))?.into_parts();
+        let (parts, body) = client.send(request).await.map_err(|error| self.failed(&error))?.into_parts();
         self.answered();
         let answer = Response::builder().status(parts.status);
         let kind = parts.headers.get(CONTENT_TYPE);

@@ -4,7 +4,7 @@
 //! Name, version and values are those of the original chart.
 //! People can therefore continue with plain Helm.
 
-use super::release::{Release, STEP};
+use super::release::{ChartInfo, Hook, Release, STEP};
 use crate::objects::configured;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use flate2::{Compression, write::GzEncoder};
@@ -26,8 +26,26 @@ pub fn approved(rendered: &Release) -> Value {
         "defaults": rendered.chart.values,
         "values": rendered.config,
         "manifests": format!("{}{hooks}", rendered.manifest),
+        "hooks": rendered.hooks,
         "notes": rendered.info.notes,
         "definitions": rendered.definitions,
+    })
+}
+
+/// Returns the release that an approved chart creates.
+/// Returns `None` for plans from before Petrel stored the hooks of a chart.
+pub fn release(chart: &Value) -> Option<Release> {
+    let hooks: Vec<Hook> = serde_json::from_value(chart["hooks"].clone()).ok()?;
+    let manifests = chart["manifests"].as_str()?;
+    // The hooks are at the end.
+    let end = manifests.len().checked_sub(hooks.iter().map(|hook| hook.manifest.len()).sum())?;
+    Some(Release {
+        chart: ChartInfo { metadata: chart["metadata"].clone(), ..ChartInfo::default() },
+        config: chart["values"].clone(),
+        manifest: manifests.get(..end)?.into(),
+        hooks,
+        definitions: chart["definitions"].as_str()?.into(),
+        ..Release::default()
     })
 }
 

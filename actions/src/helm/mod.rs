@@ -15,10 +15,10 @@ mod release;
 mod run;
 mod source;
 
-pub(crate) use chart::contains;
+pub(crate) use chart::{contains, release as approved_release};
 pub use health::health;
-pub(crate) use release::{Hook, REPLACES, history, objects};
+pub(crate) use release::{Hook, history, objects};
 pub use release::{Release, Revision, newest, revisions};
-pub(crate) use run::{Rendered, change, normalized, render};
+pub(crate) use run::{Rendered, change, normalized, render, turn};
 pub(crate) use source::fetch;
 pub use source::{Settings, Source, configure, only_source};

@@ -1,17 +1,18 @@
 //! Reads Helm releases from the cluster. Helm stores each revision in a Secret.
 
 use crate::cluster::{Cluster, ClusterError, Result};
+use crate::compute::compute;
 use crate::json;
-use crate::objects::{masked, redact, text, yaml};
-use crate::yaml::without_lists;
+use crate::objects::{Secrets, masked, redact, text, yaml};
+use crate::yaml::{MOST_ALIASED, without_lists};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use flate2::read::GzDecoder;
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use ledger::ObjectRef;
-use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -79,7 +80,7 @@ pub struct ChartInfo {
 
 /// Objects that `helm` creates before or after a command.
 /// `helm` does not compare them with the objects in the cluster.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Hook {
     pub manifest: String,
@@ -213,13 +214,18 @@ impl Release {
     }
 
     pub fn description(&self) -> String {
-        redact(&self.info.description)
+        self.without_secrets(&self.info.description)
     }
 
     /// Returns the values that people have set, and the notes of the chart, without secrets.
     pub fn values_and_notes(&self) -> String {
         let values = if self.config.is_null() { "none\n".into() } else { yaml(&masked(&self.config)) };
-        format!("VALUES\n{values}\nNOTES\n{}", redact(&self.info.notes))
+        format!("VALUES\n{values}\nNOTES\n{}", self.without_secrets(&self.info.notes))
+    }
+
+    /// Hides secrets in a text of Helm or the chart, also copies of the release's secret values.
+    fn without_secrets(&self, text: &str) -> String {
+        Secrets::of([&self.config]).hide(&redact(text))
     }
 
     /// Returns true if this revision is the result of the step that `key` identifies.
@@ -241,12 +247,15 @@ pub async fn objects(
     release_namespace: &str,
     manifest: &str,
 ) -> Result<Vec<(ObjectRef, Value)>> {
-    // Accept duplicate keys like Helm, because charts often set a label twice.
-    let options = serde_saphyr::options! { duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins };
-    let documents: Vec<Value> =
-        serde_saphyr::from_multiple_with_options(manifest, options).map_err(|_| ClusterError::Invalid {
-            message: "the manifest of the release is not valid YAML".into(),
-        })?;
+    let options = serde_saphyr::options! {
+        // Accept duplicate keys like Helm, because charts often set a label twice.
+        duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
+        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MOST_ALIASED },
+    };
+    let read = || serde_saphyr::from_multiple_with_options(manifest, options);
+    let documents: Vec<Value> = compute(manifest.len(), read).map_err(|_| ClusterError::Invalid {
+        message: "the manifest of the release is not valid YAML".into(),
+    })?;
     let mut objects = Vec::new();
     for document in without_lists(documents).into_iter().filter(|document| document["kind"].is_string()) {
         let (api_version, kind) = (text(&document, "/apiVersion"), text(&document, "/kind"));

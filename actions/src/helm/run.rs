@@ -9,16 +9,18 @@ use crate::cluster::Cluster;
 use crate::json;
 use crate::objects::redact;
 use http::{Method, StatusCode};
-use ledger::ObjectRef;
+use ledger::{ObjectRef, Person};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::io::{ErrorKind, Write};
 use std::os::fd::AsRawFd;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
@@ -31,9 +33,13 @@ const MEMORY: u64 = 1 << 30;
 const LARGEST_ANSWER: u64 = 32 << 20;
 /// Maximum size of all manifests of a release in bytes. People must be able to read the plan.
 const LARGEST_MANIFESTS: usize = 8 << 20;
-const RENDER_WITHIN: Duration = Duration::from_secs(9);
+/// Maximum time to wait for a [`turn`]. A plan may take 10 s with that and `RENDER_WITHIN`.
+const TURN_WITHIN: Duration = Duration::from_secs(3);
+const RENDER_WITHIN: Duration = Duration::from_secs(6);
 /// Limits how many charts this process renders at the same time, because each needs memory.
 static RENDERERS: Semaphore = Semaphore::const_new(3);
+/// Limits each person to one chart at a time. A chart can contain endless loops.
+static PEOPLE: Mutex<BTreeMap<Person, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
 /// Maximum time for a change of a release. `helm` waits up to 5 minutes for each hook.
 const CHANGE_WITHIN: Duration = Duration::from_secs(15 * 60);
 /// Maximum length of an error in characters.
@@ -49,6 +55,21 @@ pub struct Rendered {
     pub reads: usize,
 }
 
+/// Waits until this person may call [`render`] or [`normalized`], and keeps others waiting until
+/// the result is dropped. Returns `None` if that takes too long.
+pub async fn turn(person: &Person) -> Option<impl Sized> {
+    let one = || Arc::new(Semaphore::new(1));
+    let own = PEOPLE
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .entry(person.clone())
+        .or_insert_with(one)
+        .clone();
+    // `acquire` cannot fail, because the semaphores are never closed.
+    let turn = async { (own.acquire_owned().await, RENDERERS.acquire().await) };
+    timeout(TURN_WITHIN, turn).await.ok()
+}
+
 /// Renders a chart without changing anything. `command` is `install` or `upgrade`, with options.
 /// `values` is YAML. The chart sees no objects of the cluster, unless its source allows that.
 pub async fn render(
@@ -58,8 +79,6 @@ pub async fn render(
     chart: &Chart,
     values: &str,
 ) -> Result<Rendered, String> {
-    // `acquire` cannot fail, because the semaphore is never closed.
-    let turn = RENDERERS.acquire().await;
     let files = [memory(&chart.archive), memory(values.as_bytes())];
     let [Ok((file, path)), Ok((values, values_path))] = files else { return Err(NO_MEMORY.into()) };
     let definitions = match command[0].as_str() {
@@ -87,7 +106,6 @@ pub async fn render(
     let mut rendered: Release =
         json::read(&printed).map_err(|error| format!("helm did not print a release: {error}"))?;
     check_values(cluster, &rendered).await?;
-    drop(turn);
     rendered.definitions = String::from_utf8_lossy(&definitions).into_owned();
     let release = normalized(cluster, rendered).await?;
     Ok(Rendered { chart: approved(&release), reads: reads.into_inner(), release })
@@ -97,7 +115,6 @@ pub async fn render(
 /// `helm` parses them first.
 /// In malicious YAML, Petrel's parser could see other objects than `helm`.
 pub async fn normalized(cluster: &Cluster, mut release: Release) -> Result<Release, String> {
-    let _turn = RENDERERS.acquire().await;
     // Add the default deletion policy, like Helm when it runs a hook.
     for hook in release.hooks.iter_mut().filter(|hook| hook.delete_policies.is_empty()) {
         hook.delete_policies.push(REPLACES.into());

@@ -34,7 +34,7 @@ pub fn account(series: &Series, forecast: &Forecast) -> Vec<(&'static str, Strin
                 backtest.steps
             ),
         ),
-        ("baseline", format!("{} (seasonal naive)", errors(&backtest.baseline))),
+        ("baseline", format!("{} (the past repeated)", errors(&backtest.baseline))),
         (
             "coverage",
             format!(
@@ -110,7 +110,7 @@ mod tests {
         let said = |label: &str| &lines.iter().find(|(known, _)| *known == label).unwrap().1;
         assert!(said("seasons").starts_with("every day ("), "{lines:?}");
         assert!(said("trend changes").starts_with("2026-01-1") && said("trend changes").contains("a day)"));
-        assert!(said("backtest").contains("MASE") && said("baseline").contains("seasonal naive"));
+        assert!(said("backtest").contains("MASE") && said("baseline").contains("repeated"));
         assert!(said("methods").contains('%') && said("coverage").contains("95 % one"));
     }
 }

@@ -2,13 +2,16 @@
 //! The diffs contain no secrets, and no fields that the server or controllers update.
 
 use super::mask::mask;
+use crate::compute::compute;
 use crate::secret::{HIDDEN, may_run};
+use regex::{Captures, Regex};
 use serde_json::{Map, Value, json};
 use similar::TextDiff;
 use std::collections::HashMap;
+use std::sync::LazyLock;
 
 /// Shown in a diff instead of the new value of a secret.
-const CHANGED: &str = "(hidden, changed)";
+pub const CHANGED: &str = "(hidden, changed)";
 /// Shown instead of the new value of a secret if that value may be a shell command.
 pub const MAY_RUN: &str = "(hidden, may be a command)";
 
@@ -43,10 +46,23 @@ pub fn to_approve(value: &Value) -> Value {
     value
 }
 
-/// Compares two objects as YAML. A number replaces each secret during the comparison.
-/// A changed secret therefore appears as a changed line.
 fn unified(before: Option<&Value>, after: Option<&Value>) -> String {
     let all = json!([before, after]).to_string();
+    compute(all.len(), || without_gaps(&compare(before, after, &all)))
+}
+
+/// Writes `[400 spaces]` instead of a long gap in a line.
+/// The gap could hide the rest of a command from approvers.
+fn without_gaps(diff: &str) -> String {
+    static GAP: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"[^\S\n]{100,}").unwrap_or_else(|_| unreachable!("it is well-formed")));
+    let count = |gap: &Captures<'_>| format!("[{} spaces]", gap[0].chars().count());
+    GAP.replace_all(diff, count).into_owned()
+}
+
+/// Compares two objects as YAML. A number replaces each secret during the comparison.
+/// A changed secret therefore appears as a changed line. `all` is the text of both objects.
+fn compare(before: Option<&Value>, after: Option<&Value>, all: &str) -> String {
     let is_unused = |mark: &String| !all.contains(mark);
     let mark = (0..).map(|number| format!("(hidden {number}.")).find(is_unused).unwrap_or_default();
     let mut numbers = HashMap::new();
@@ -156,6 +172,13 @@ mod tests {
         assert!(text.contains("-") && text.contains("image: a:1") && text.contains("image: a:2"), "{text}");
         assert!(!text.contains("hunter"), "{text}");
         assert!(text.contains("(hidden, changed)"), "{text}");
+    }
+
+    #[test]
+    fn no_gap_hides_the_rest_of_a_command() {
+        let job = |gap: &str| diff_new(&json!({"command": ["sh", "-c", format!("echo a{gap}; reboot")]}));
+        assert!(job(&" ".repeat(400)).contains("echo a[400 spaces]; reboot"));
+        assert!(job(&" ".repeat(40)).contains(&format!("echo a{}; reboot", " ".repeat(40))));
     }
 
     #[test]

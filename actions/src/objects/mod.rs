@@ -6,6 +6,7 @@ mod events;
 mod mask;
 mod pods;
 mod redact;
+mod secrets;
 mod selector;
 mod target;
 
@@ -15,7 +16,7 @@ pub(crate) use target::{listed, split_target};
 
 pub(crate) use age::{age, duration};
 pub use diff::diff;
-pub(crate) use diff::{MAY_RUN, configured, diff_new, diff_removed, to_approve, yaml};
+pub(crate) use diff::{CHANGED, MAY_RUN, configured, diff_new, diff_removed, to_approve, yaml};
 pub(crate) use events::{cluster_event, event_time, event_times, events_about, warnings_about};
 pub(crate) use ledger::Quantity;
 pub(crate) use mask::mask_object;
@@ -24,4 +25,5 @@ pub(crate) use pods::{
     quantity, requests, text,
 };
 pub(crate) use redact::redact;
+pub(crate) use secrets::Secrets;
 pub(crate) use selector::{Requirement, Selector};

@@ -260,6 +260,7 @@ fn to_answer(
     let of = |used: f64, all: f64| {
         if all > 0.0 { format!(" ({:.0} %)", 100.0 * used / all) } else { String::new() }
     };
+    let later = format!("NODES NEEDED IN {days} DAYS");
     let header = [
         "POOL",
         "NODES",
@@ -267,8 +268,8 @@ fn to_answer(
         "CPU REQUESTED",
         "MEMORY REQUESTED",
         "RUNS OUT",
-        "NEEDED NOW",
-        "NEEDED THEN",
+        "NODES NEEDED NOW",
+        later.as_str(),
     ];
     let rows = outlooks.iter().map(|outlook| {
         let pool = outlook.pool;

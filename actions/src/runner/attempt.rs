@@ -16,6 +16,9 @@ use tokio::time::Instant;
 
 /// Maximum number of attempts. If more are needed, the run probably crashes its workers.
 const ATTEMPTS: u32 = 30;
+/// Maximum number of attempts by replicas that do not know the cluster of a run.
+/// Until then, another replica can continue the run, because its configuration may be newer.
+const ATTEMPTS_WITHOUT_CLUSTER: u32 = 8;
 /// Maximum time to wait for a cluster that does not respond.
 /// After that time, the run ends, so that the requester learns about the problem.
 const LONGEST_PATIENCE: Duration = Duration::from_secs(300);
@@ -93,6 +96,10 @@ pub(super) async fn execute(runner: &Runner, hold: &Hold, claim: &Claim) -> Exit
                 Err(exit) => return exit,
             }
         }
+        Err(error) if claim.run.attempt <= ATTEMPTS_WITHOUT_CLUSTER => {
+            tracing::warn!(%error, "leaving the run to a replica that knows its cluster");
+            return Exit::Lost;
+        }
         Err(error) => {
             let next = "Add the cluster to the configuration again, or check it by hand.";
             never_continued(claim, &error.to_string(), next)
@@ -112,7 +119,12 @@ fn never_continued(claim: &Claim, why: &str, next: &str) -> Ended {
     match claim.steps.is_empty() {
         true => Ended::Failed(messages::nothing_done(why, next)),
         false => {
-            let so_far = messages::so_far(&claim.plan, &claim.steps);
+            let mut steps = claim.steps.clone();
+            // Nobody has checked whether a step that had begun took place.
+            for step in steps.iter_mut().filter(|step| step.state == StepState::Intended) {
+                step.state = StepState::Unknown;
+            }
+            let so_far = messages::so_far(&claim.plan, &steps);
             Ended::Unknown(format!("{why}, but the run had begun. {so_far}. {next}"))
         }
     }

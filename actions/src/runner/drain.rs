@@ -5,11 +5,16 @@ use crate::json::items;
 use crate::objects::{pods_to_move, text};
 use crate::runner::attempt::{Attempt, Taken, passes};
 use crate::runner::hold::{Pace, Result};
+use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use ledger::ObjectRef;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
+
+/// Maximum number of evictions at the same time.
+/// The API server makes sure that all together respect the disruption budgets.
+const AT_ONCE: usize = 8;
 
 impl Attempt<'_> {
     /// Drains nodes.
@@ -18,12 +23,13 @@ impl Attempt<'_> {
         let mut pace = Pace::new(Duration::from_millis(500), Duration::from_secs(5));
         let (mut all, mut shown) = (0, String::new());
         let (mut first, mut is_first) = (BTreeSet::new(), true);
+        let must_stop = || self.hold.go_on().is_err() || self.hold.cancelled().is_some();
         loop {
+            let found = evict(cluster, nodes, &mut first, is_first, &must_stop).await;
             self.hold.go_on()?;
             if let Some(by) = self.hold.cancelled() {
                 return Ok(Taken::Cancelled(by));
             }
-            let found = evict(cluster, nodes, &mut first, is_first).await;
             is_first &= found.is_err();
             let line = match found {
                 Ok((0, _)) => return Ok(Taken::Done),
@@ -53,14 +59,21 @@ impl Attempt<'_> {
 ///
 /// `first` contains the uids of the pods that the first call has found. Later calls ignore other
 /// pods that tolerate a cordon, because their controllers would create them on the node again.
+///
+/// Stops early if `must_stop` returns true. The result is then incomplete.
 async fn evict(
     cluster: &Cluster,
     nodes: &[ObjectRef],
     first: &mut BTreeSet<String>,
     is_first: bool,
+    must_stop: &(dyn Fn() -> bool + Sync),
 ) -> Result<(u32, u32), ClusterError> {
     let (mut left, mut refused, mut trouble) = (0, 0, None);
+    let mut pods = Vec::new();
     for node in nodes {
+        if must_stop() {
+            break;
+        }
         for pod in pods_to_move(cluster, &node.name).await? {
             let uid = text(&pod, "/metadata/uid");
             if is_first {
@@ -73,19 +86,24 @@ async fn evict(
                 continue;
             }
             let (namespace, name) = (text(&pod, "/metadata/namespace"), text(&pod, "/metadata/name"));
-            let object = ObjectRef { uid: Some(uid), ..ObjectRef::new("v1", "Pod", Some(&namespace), name) };
-            match cluster.evict(&object).await {
-                // The pod is gone, or another one has its name.
-                Ok(()) | Err(ClusterError::NotFound { .. } | ClusterError::Conflict { .. }) => {}
-                // Kubernetes deletes the pod together with its namespace.
-                // `kubectl drain` waits, too.
-                Err(ClusterError::Terminating { .. }) => {}
-                Err(ClusterError::Budget { .. }) => refused += 1,
-                // Continue with other pods.
-                // For example, the API server cannot evict a pod with two budgets.
-                Err(error) if passes(&error) => trouble = Some(error),
-                Err(error) => return Err(error),
-            }
+            pods.push(ObjectRef { uid: Some(uid), ..ObjectRef::new("v1", "Pod", Some(&namespace), name) });
+        }
+    }
+    let evictions = stream::iter(pods)
+        .map(|pod| async move { if must_stop() { Ok(()) } else { cluster.evict(&pod).await } });
+    let mut evictions = evictions.buffer_unordered(AT_ONCE);
+    while let Some(evicted) = evictions.next().await {
+        match evicted {
+            // The pod is gone, or another one has its name.
+            Ok(()) | Err(ClusterError::NotFound { .. } | ClusterError::Conflict { .. }) => {}
+            // Kubernetes deletes the pod together with its namespace.
+            // `kubectl drain` waits, too.
+            Err(ClusterError::Terminating { .. }) => {}
+            Err(ClusterError::Budget { .. }) => refused += 1,
+            // Continue with other pods.
+            // For example, the API server cannot evict a pod with two budgets.
+            Err(error) if passes(&error) => trouble = Some(error),
+            Err(error) => return Err(error),
         }
     }
     trouble.map_or(Ok((left, refused)), Err)

@@ -7,6 +7,7 @@ use super::step::RESCUE_WITHIN;
 use crate::cluster::{Cluster, ClusterError};
 use crate::helm;
 use crate::helm::{Release, Revision};
+use crate::objects::Secrets;
 use crate::runner::attempt::{Attempt, Taken, pace, passes};
 use crate::runner::hold::Result;
 use http::{Method, StatusCode};
@@ -33,25 +34,12 @@ impl Attempt<'_> {
             return Ok(Taken::Failed("this step is not about Helm".into()));
         };
         let key = step_key(self.request(), phase, index);
-        let give_up = Instant::now() + self.patience();
+        let mut give_up = Instant::now() + self.patience();
         let (mut pace, mut complaint) = (pace(), None::<String>);
         loop {
             self.hold.go_on()?;
-            let history = async {
-                let newest = read(&self.cluster, release).await?;
-                Ok::<_, ClusterError>(match &newest {
-                    // An undo step must begin with the revision that this run has created.
-                    Some((newest, content))
-                        if phase == Phase::Undo && newest.number == *revision && !self.has_made(content) =>
-                    {
-                        History::Changed
-                    }
-                    Some((newest, _)) if phase == Phase::Undo && newest.number < *revision => History::Done,
-                    newest => look(command, &key, *revision, newest.as_ref()),
-                })
-            };
-            let history = match history.await {
-                Ok(history) => history,
+            let newest = match read(&self.cluster, release).await {
+                Ok(newest) => newest,
                 Err(error) if passes(&error) && Instant::now() < give_up => {
                     self.hold.pause(pace.next()).await?;
                     continue;
@@ -62,7 +50,24 @@ impl Attempt<'_> {
                     return Ok(if may_have_happened { Taken::Unknown(why) } else { Taken::Failed(why) });
                 }
             };
-            match (history, complaint) {
+            let history = match &newest {
+                // An undo step must begin with the revision that this run has created.
+                Some((newest, content))
+                    if phase == Phase::Undo && newest.number == *revision && !self.has_made(content) =>
+                {
+                    History::Changed
+                }
+                Some((newest, _)) if phase == Phase::Undo && newest.number < *revision => History::Done,
+                newest => look(command, &key, *revision, newest.as_ref()),
+            };
+            // An error can contain values of the release.
+            let values = [Some(&chart["values"]), newest.as_ref().map(|(_, content)| &content.config)];
+            let hide = |why: String| Secrets::of(values.into_iter().flatten()).hide(&why);
+            let stays = match chart["definitions"].as_str().unwrap_or_default().trim() {
+                "" => "",
+                _ => ". The CustomResourceDefinitions of the chart may remain",
+            };
+            match (history, complaint.take().map(hide)) {
                 (History::Done, _) => return Ok(Taken::Done),
                 // An earlier worker may have crashed before it changed anything.
                 // Do not begin now, because the approval has expired (G2).
@@ -72,8 +77,11 @@ impl Attempt<'_> {
                     return Ok(Taken::Failed(EXPIRED.into()));
                 }
                 (History::Ready, None) => {}
-                (History::Ready, Some(why)) => return Ok(Taken::Failed(why)),
-                (History::Failed(why), complaint) => return Ok(Taken::Unknown(complaint.unwrap_or(why))),
+                (History::Ready, Some(why)) if stays.is_empty() => return Ok(Taken::Failed(why)),
+                (History::Ready, Some(why)) => return Ok(Taken::Unknown(why + stays)),
+                (History::Failed(why), complaint) => {
+                    return Ok(Taken::Unknown(complaint.unwrap_or(why) + stays));
+                }
                 (History::Changed, why) => {
                     let changed = format!("somebody else has changed release {}", release.name);
                     return Ok(Taken::Failed(why.map_or(changed.clone(), |why| format!("{changed}. {why}"))));
@@ -96,6 +104,8 @@ impl Attempt<'_> {
                 Ok(()) => Some("helm reported success, but the history does not show it".into()),
                 Err(why) => Some(why),
             };
+            // The change can take longer than Petrel waits for the cluster.
+            give_up = Instant::now() + self.patience();
         }
     }
 
@@ -153,7 +163,7 @@ fn look(command: &[String], key: &str, revision: u32, newest: Option<&(Revision,
         status if newest.is_pending() => {
             History::Failed(format!("helm was interrupted; the release is {status}"))
         }
-        _ => History::Failed(content.info.description.clone()),
+        _ => History::Failed(content.description()),
     }
 }
 

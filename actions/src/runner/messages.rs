@@ -23,18 +23,22 @@ fn done_of(steps: &[Step], target: &Target, phase: Phase, records: &[StepRecord]
     let total = steps.len();
     let changes: Vec<(usize, &Step)> =
         steps.iter().enumerate().filter(|(_, step)| step.is_change()).collect();
-    let done = changes.iter().filter(|(index, _)| state(*index) == Some(StepState::Done)).count();
-    if done == 0 {
+    let count = |wanted| changes.iter().filter(|(index, _)| state(*index) == Some(wanted)).count();
+    let (done, unknown) = (count(StepState::Done), count(StepState::Unknown));
+    if done + unknown == 0 {
         return "nothing was done".to_string();
     }
     if changes.len() > LISTED {
-        return format!("{done} of {} changes were done and stay", changes.len());
+        let unknown = if unknown > 0 { format!("; {unknown} may have been done") } else { String::new() };
+        return format!("{done} of {} changes were done and stay{unknown}", changes.len());
     }
     let parts = changes.into_iter().map(|(index, what)| {
         let state = match state(index) {
             Some(StepState::Done) => "was done and stays",
             Some(StepState::Skipped) => "was skipped",
             Some(StepState::Unknown) => "may have been done",
+            // Some pods may have moved.
+            Some(StepState::Intended) if matches!(what, Step::Drain { .. }) => "was not completed",
             _ => "was not done",
         };
         format!("step {} of {total} ({}) {state}", index + 1, words::step(what, target))

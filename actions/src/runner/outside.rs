@@ -115,7 +115,7 @@ impl<'a> Attempt<'a> {
             self.hold.ours()?;
             let called = match self.with_live_values(body).await {
                 Ok(body) => self.cluster.call_service(method.clone(), &address, &body).await,
-                Err(why) => Err(CallError::NotSent(why)),
+                Err(error) => Err(error),
             };
             let (why, is_over) = match called {
                 Ok(given) => {
@@ -145,15 +145,19 @@ impl<'a> Attempt<'a> {
     }
 
     /// Replaces the placeholders in the body of a call by live values.
-    async fn with_live_values(&self, body: &Value) -> Result<Value, String> {
+    async fn with_live_values(&self, body: &Value) -> Result<Value, CallError> {
         let mut reads = BTreeSet::new();
         placeholders(body, &mut reads);
         if reads.is_empty() {
             return Ok(body.clone());
         }
         // Use the requester's permissions, so that they do not learn what only Petrel may read.
-        let cluster = self.of_requester().map_err(|error| error.to_string())?;
-        filled(body, &live::read(&cluster, reads).await)
+        let cluster = self.of_requester().map_err(|error| CallError::NotSent(error.to_string()))?;
+        let count = reads.len();
+        let live = live::read(&cluster, reads).await;
+        // A retry helps only if a value could not be read.
+        let failed = if live.len() < count { CallError::NotSent } else { CallError::Failed };
+        filled(body, &live).map_err(failed)
     }
 
     /// Runs a command on a host.

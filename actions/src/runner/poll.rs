@@ -6,14 +6,19 @@ use super::live;
 use super::worker::Runner;
 use crate::identity;
 use crate::runner::hold::Result;
-use futures::{StreamExt, stream};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use jiff::Timestamp;
-use ledger::{DueRun, LedgerError, Ticker};
+use ledger::{DueRun, LedgerError, RunId, Ticker};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 const EVERY: Duration = Duration::from_secs(1);
+/// Maximum number of runs that are checked at the same time, for each cluster.
 const AT_ONCE: usize = 16;
 
 /// Gives the targets of waiting runs to break-glass requests.
@@ -28,24 +33,43 @@ pub(super) async fn leave_targets(runner: Arc<Runner>, stop: CancellationToken) 
 }
 
 /// Wakes waiting runs that can continue. All replicas share this work.
+/// A slow cluster delays only the runs that wait for it.
 pub(super) async fn wake(runner: Arc<Runner>, stop: CancellationToken) {
     let mut ticker = Ticker::new(EVERY, &stop);
-    while ticker.next().await {
-        let due = match runner.ledger.due_runs().await {
-            Ok(due) => due,
-            Err(error) => {
-                tracing::warn!(%error, "cannot read waiting runs; trying again");
-                continue;
+    let mut places: HashMap<String, Arc<Semaphore>> = HashMap::new();
+    let (mut checks, mut in_progress) = (FuturesUnordered::new(), HashSet::new());
+    loop {
+        tokio::select! {
+            Some(run) = checks.next() => {
+                in_progress.remove(&run);
             }
-        };
-        let runner = &runner;
-        let looks = stream::iter(due).for_each_concurrent(AT_ONCE, |due| async move {
-            if let Err(error) = look(runner, &due).await {
-                tracing::warn!(%error, run.id = %due.run, "cannot wake a waiting run; trying again");
+            goes_on = ticker.next() => {
+                if !goes_on {
+                    return;
+                }
+                let due = runner.ledger.due_runs().await.unwrap_or_else(|error| {
+                    tracing::warn!(%error, "cannot read waiting runs; trying again");
+                    Vec::new()
+                });
+                for due in due.into_iter().filter(|due| in_progress.insert(due.run)) {
+                    let cluster = due.watch.as_ref().map(|watch| watch.cluster.clone()).unwrap_or_default();
+                    let places = places.entry(cluster).or_insert_with(|| Arc::new(Semaphore::new(AT_ONCE)));
+                    checks.push(check(&runner, places.clone(), due));
+                }
             }
-        });
-        looks.await;
+        }
     }
+}
+
+/// Checks a run when one of its cluster's places is free, or when the run's time is over.
+async fn check(runner: &Runner, places: Arc<Semaphore>, due: DueRun) -> RunId {
+    let left = due.until.map(|until| Timestamp::now().duration_until(until));
+    let left = left.and_then(|left| Duration::try_from(left).ok()).unwrap_or_default();
+    let _place = timeout(left, places.acquire()).await;
+    if let Err(error) = look(runner, &due).await {
+        tracing::warn!(%error, run.id = %due.run, "cannot wake a waiting run; trying again");
+    }
+    due.run
 }
 
 async fn look(runner: &Runner, due: &DueRun) -> Result<(), LedgerError> {

@@ -62,6 +62,7 @@ impl Attempt<'_> {
                     return Err(Exit::Lost);
                 }
                 Err(PlanError::Cluster(error)) if passes(&error) => error.to_string(),
+                Err(PlanError::Busy(why)) => why,
                 Err(error) => {
                     return Err(never(
                         &format!("the plan is no longer valid: {error}"),
@@ -101,16 +102,14 @@ impl Attempt<'_> {
         if seen.as_ref().is_some_and(|seen| is_as_planned(plan, step, seen)) {
             return Ok(Before::Holds(seen));
         }
-        // Do not plan a chart again.
-        // A chart can contain random values, so the new plan would always differ.
-        // The approved manifests are still valid if nobody else has changed the release.
-        // Plan commands without a chart again.
-        // Such commands apply the release's history, which others can change.
+        // Do not render a chart again, because it can contain random values.
+        // Compare the approved manifests with the cluster, unless somebody has changed the release.
+        let mut approved = None;
         if let Step::Helm { release, revision, chart, .. } = step
             && !chart.is_null()
             && helm::newest(&self.cluster, release).await?.map_or(0, |newest| newest.number) == *revision
         {
-            return Ok(Before::Holds(None));
+            approved = Some(chart);
         }
         let Some(action) = catalogue::action(&plan.action) else { return Ok(Before::Newer) };
         let policy = self.runner.policy.current();
@@ -125,6 +124,8 @@ impl Attempt<'_> {
             may_read: &|scope| {
                 gate::may_read(&self.runner.clusters, &policy, request, scope, Timestamp::now())
             },
+            person: &request.ask.person,
+            approved,
             ledger: Some(&self.runner.ledger),
         };
         let mut anew = action.plan(context).await?;

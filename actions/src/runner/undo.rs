@@ -47,6 +47,8 @@ impl Attempt<'_> {
     pub async fn undo(&mut self, because: String) -> Result<Exit> {
         let plan = self.plan();
         let (mut done, mut needless, mut refused) = (Vec::new(), Vec::new(), Vec::new());
+        // A cancellation that has caused this undo must not end its check.
+        let may_cancel = self.hold.cancelled().is_none();
         // At the planned end of a temporary change, an undo without work is also a success.
         let on_time = because == messages::TIME_IS_OVER;
         if !on_time {
@@ -92,10 +94,11 @@ impl Attempt<'_> {
             self.watch(&resumed, Timestamp::now() + SYNCS_WITHIN, false).await?;
         }
         let until = Timestamp::now() + SignedDuration::from_secs(i64::from(plan.verify.within_s));
-        let rollout = match self.watch(&rollouts(&done), until, false).await? {
+        let rollout = match self.watch(&rollouts(&done), until, may_cancel).await? {
             Verified::Fails(trouble) => Some(trouble),
             Verified::Reverted(tool) => Some(format!("{tool} has overwritten it")),
-            Verified::Holds | Verified::Cancelled(_) => None,
+            Verified::Cancelled(by) => Some(format!("{by} stopped the check of the rollout")),
+            Verified::Holds => None,
         };
         Ok(Exit::Ended(match rollout {
             None if on_time => Ended::Succeeded,
@@ -291,12 +294,15 @@ fn name(step: &Step) -> String {
 }
 
 /// Returns the rollouts that must complete after an undo.
+/// If the workload crashed before the change too, its rollout never completes.
 fn rollouts(undone: &[Step]) -> Vec<Condition> {
     let patched = undone.iter().filter_map(|step| match step {
-        Step::Patch { object, .. } if WORKLOADS.contains(&object.kind.as_str()) => {
-            Some(Condition::RolloutComplete { object: object.clone() })
-        }
+        Step::Patch { object, .. } if WORKLOADS.contains(&object.kind.as_str()) => Some(object.clone()),
         _ => None,
     });
-    patched.collect()
+    patched
+        .flat_map(|object| {
+            [Condition::RolloutComplete { object: object.clone() }, Condition::NotCrashLooping { object }]
+        })
+        .collect()
 }

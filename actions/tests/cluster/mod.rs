@@ -299,20 +299,43 @@ async fn rotated_credentials_are_reloaded_and_no_write_happens_twice() {
     assert!(error.to_string().contains("wrong or have expired"), "{error}");
 }
 
+/// Returns a kubeconfig with a credentials plugin.
+/// In its script, `VALID` and `EXPIRED` print credentials.
+fn with_plugin(kubeconfig: &str, script: &str) -> String {
+    let token = kubeconfig.lines().find_map(|line| line.trim().strip_prefix("token: ")).unwrap();
+    let version = "client.authentication.k8s.io/v1";
+    let print = |expires: &str| {
+        let status = json!({"token": token, "expirationTimestamp": expires});
+        format!("echo '{}'", json!({"apiVersion": version, "kind": "ExecCredential", "status": status}))
+    };
+    let script = script.replace("VALID", &print("2999-01-01T00:00:00Z"));
+    let script = script.replace("EXPIRED", &print("2020-01-01T00:00:00Z"));
+    let plugin =
+        json!({"apiVersion": version, "command": "sh", "args": ["-c", script], "interactiveMode": "Never"});
+    kubeconfig.replace(&format!("token: {token}"), &format!("exec: {plugin}"))
+}
+
 #[tokio::test]
 async fn a_credentials_plugin_may_take_longer_than_a_call() {
     let environment = Environment::shop().await;
-    let kubeconfig = environment.practice.kubeconfig();
-    let token = kubeconfig.lines().find_map(|line| line.trim().strip_prefix("token: ")).unwrap();
-    let version = "client.authentication.k8s.io/v1";
-    let credentials = json!({"apiVersion": version, "kind": "ExecCredential", "status": {"token": token}});
-    let script = format!("sleep 2; echo '{credentials}'");
-    let plugin =
-        json!({"apiVersion": version, "command": "sh", "args": ["-c", script], "interactiveMode": "Never"});
-    let slow = kubeconfig.replace(&format!("token: {token}"), &format!("exec: {plugin}"));
-    let cluster = environment.also(&slow, 1);
+    let cluster = environment.also(&with_plugin(&environment.practice.kubeconfig(), "sleep 2; VALID"), 1);
     cluster.get(&checkout()).await.unwrap_err();
     eventually("an answer", async || cluster.get(&checkout()).await).await;
+}
+
+#[tokio::test]
+async fn a_credentials_plugin_that_hangs_is_ended_before_another_one_starts() {
+    let environment = Environment::shop().await;
+    let starts = tempfile::NamedTempFile::new().unwrap();
+    let file = starts.path().display();
+    let script = format!(
+        "echo >>{file}; case $(wc -l <{file}) in 1) EXPIRED;; 2) sleep 1000; VALID;; *) VALID;; esac"
+    );
+    let cluster = environment.also(&with_plugin(&environment.practice.kubeconfig(), &script), 1);
+    let error = cluster.get(&checkout()).await.unwrap_err();
+    assert!(error.to_string().contains("credentials"), "{error}");
+    eventually("an answer", async || cluster.get(&checkout()).await).await;
+    assert_eq!(std::fs::read(starts.path()).unwrap().len(), 3, "each start writes one line");
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use actions::catalogue::{self, PlanContext, PlanError};
 use actions::cluster::{Bounds, Cluster, ClusterConfig, Clusters, Right, install_tls};
 use actions::query::{self, Answer, QueryContext, QueryError};
 use actions::rights::Needed;
-use ledger::{Plan, RequestId, Step, Target};
+use ledger::{Person, Plan, RequestId, Step, Target};
 use practice::{Practice, PracticeConfig};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -74,6 +74,8 @@ impl Environment {
                 request,
                 at: "2026-11-21T09:30:00Z".parse().unwrap(),
                 may_read: &|_| Ok(()),
+                person: &Person("ann".into()),
+                approved: None,
                 ledger: None,
             })
             .await

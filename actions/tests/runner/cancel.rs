@@ -1,7 +1,7 @@
 //! Runs can be cancelled at any point. Their message says what was done and what was not.
 
-use super::environment::Environment;
-use ledger::{RequestState, Step};
+use super::environment::{Environment, NAMESPACE, deployment, eventually};
+use ledger::{Condition, ObjectRef, Phase, RequestState, Step, StepState};
 use serde_json::json;
 use std::time::Duration;
 
@@ -40,7 +40,30 @@ async fn a_run_cancelled_during_verification_keeps_its_change() {
 fn never_verified(plan: &mut ledger::Plan) {
     let object = plan.steps[0].object().unwrap().clone();
     plan.verify.conditions =
-        vec![ledger::Condition::Field { object, pointer: "/spec/paused".into(), equals: json!(true) }];
+        vec![Condition::Field { object, pointer: "/spec/paused".into(), equals: json!(true) }];
+}
+
+#[tokio::test]
+async fn a_person_can_stop_the_check_after_an_undo() {
+    let env = Environment::new("runner_cancel_undo").await;
+    // The quota allows one pod, so the rollout never completes.
+    env.practice.apply(json!({"apiVersion": "v1", "kind": "ResourceQuota",
+        "metadata": {"name": "compute", "namespace": NAMESPACE}, "spec": {"hard": {"pods": "1"}}}));
+    env.practice.apply(deployment("checkout", 2, "shop/app:1"));
+    let _runner = env.runner("w1").await;
+    let fails = |plan: &mut ledger::Plan| {
+        let object = ObjectRef::new("apps/v1", "Deployment", Some(NAMESPACE), "nobody");
+        plan.verify.conditions.push(Condition::RolloutComplete { object });
+    };
+    let id = env.ask_with("scale deploy/checkout 3", fails).await;
+    eventually("the undo", || async {
+        let steps = env.view(id).await.steps;
+        steps.iter().any(|step| (step.phase, step.state) == (Phase::Undo, StepState::Done)).then_some(())
+    })
+    .await;
+    env.cancel(id).await;
+    let note = env.ends(id, RequestState::RolledBack).await;
+    assert!(note.contains("console:bob stopped the check of the rollout"), "{note}");
 }
 
 #[tokio::test]
@@ -59,9 +82,9 @@ async fn a_run_cancelled_between_two_steps_skips_the_second() {
     let id = env.submit(&request).await;
     env.practice.faults().latency(Duration::from_millis(1500));
     let _runner = env.runner_with("w1", Duration::from_secs(10)).await;
-    super::environment::eventually("the first step", || async {
+    eventually("the first step", || async {
         let steps = env.view(id).await.steps;
-        steps.first().is_some_and(|step| step.state == ledger::StepState::Done)
+        steps.first().is_some_and(|step| step.state == StepState::Done)
     })
     .await;
     env.cancel(id).await;

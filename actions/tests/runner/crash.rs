@@ -2,7 +2,9 @@
 //! Every approved change happens exactly once, and no lease remains.
 
 use super::environment::{Environment, eventually};
-use ledger::{RequestId, RequestState, StepState};
+use jiff::Timestamp;
+use ledger::{Phase, RequestId, RequestState, StepState};
+use serde_json::json;
 use std::{collections::BTreeMap, time::Duration};
 
 /// Checks that every request succeeded and took effect exactly once.
@@ -75,6 +77,40 @@ async fn another_runner_continues_after_a_kill_before_the_intent() {
     env.practice.faults().latency(Duration::ZERO);
     let _second = env.runner("w2").await;
     assert_once_each(&env, &ends(&env, &[id]).await);
+}
+
+#[tokio::test]
+async fn a_replica_leaves_runs_in_unknown_clusters_to_others() {
+    let env = Environment::new("runner_unknown_cluster").await;
+    env.deployment("checkout", 2).await;
+    let id = env.ask("scale deploy/checkout 4").await;
+    let mut old = env.parts();
+    old.configs.clear();
+    let old = old.runner("old", Duration::from_secs(1)).await;
+    eventually("a second attempt", || async { env.view(id).await.run.is_some_and(|run| run.attempt > 1) })
+        .await;
+    drop(old);
+    let _new = env.runner("new").await;
+    env.ends(id, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
+async fn a_run_that_no_replica_can_continue_says_what_may_have_happened() {
+    let env = Environment::new("runner_removed_cluster").await;
+    env.deployment("checkout", 2).await;
+    let id = env.ask("scale deploy/checkout 4").await;
+    let now = Timestamp::now();
+    for attempt in 0..8 {
+        let claims = env.ledger.claim_runs("dead", Duration::ZERO, 1, now).await.expect("a claim");
+        if attempt == 0 {
+            env.ledger.intend_step(&claims[0].fence, Phase::Act, 0, &json!({}), now).await.expect("written");
+        }
+    }
+    let mut parts = env.parts();
+    parts.configs.clear();
+    let _runner = parts.runner("w1", Duration::from_secs(1)).await;
+    let note = env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("there is no cluster 'prod'") && note.contains("may have been done"), "{note}");
 }
 
 /// The operating system can pause a process. Here, it continues after its lease has expired.

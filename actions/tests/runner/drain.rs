@@ -4,6 +4,7 @@ use super::environment::{CLUSTER, Environment, NAMESPACE, WEBHOOK, broken_webhoo
 use ledger::{ObjectRef, RequestState};
 use practice::PracticeConfig;
 use serde_json::{Value, json};
+use std::time::Duration;
 
 async fn pods_on(env: &Environment, node: &str) -> usize {
     apps_on(env, node).await.len()
@@ -34,6 +35,22 @@ async fn a_pod_that_cannot_be_evicted_does_not_keep_the_others() {
     let progress = || async { env.view(id).await.run?.progress };
     let line = eventually("the reason", progress).await;
     assert!(line.contains("more than one PodDisruptionBudget"), "{line}");
+}
+
+#[tokio::test]
+async fn a_cancelled_drain_evicts_no_more_pods() {
+    let config = PracticeConfig { name: CLUSTER.into(), nodes: 1, ..PracticeConfig::default() };
+    let env = Environment::with("runner_drain_cancel", config).await;
+    env.deployment("checkout", 60).await;
+    let id = env.ask("drain node/node-1").await;
+    env.practice.faults().latency(Duration::from_millis(700));
+    let _runner = env.runner("w1").await;
+    let evicted = || env.effects().iter().filter(|call| call.subresource == "eviction").count();
+    eventually("the first eviction", || async { evicted() > 0 }).await;
+    env.cancel(id).await;
+    let note = env.ends(id, RequestState::Cancelled).await;
+    assert!(note.contains("was not completed"), "{note}");
+    assert!(evicted() < 60, "all pods were evicted");
 }
 
 #[tokio::test]

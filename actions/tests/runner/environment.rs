@@ -10,8 +10,8 @@ use jiff::Timestamp;
 use ledger::private::{PrivatePostgres, test_dir, test_keys};
 pub use ledger::testing::eventually;
 use ledger::{
-    Actor, Ask, Connect, Decided, Decision, Keys, Ledger, Plan, Related, Request, RequestId, RequestState,
-    RequestView, Stored, Target, testing,
+    Actor, Ask, Connect, Decided, Decision, Keys, Ledger, Person, Plan, Related, Request, RequestId,
+    RequestState, RequestView, Stored, Target, testing,
 };
 use practice::{Audited, Practice, PracticeConfig};
 use prometheus_client::metrics::histogram::Histogram;
@@ -90,7 +90,7 @@ pub struct Parts {
     url: String,
     /// The key file of this replica.
     pub keys: Keys,
-    configs: Vec<ClusterConfig>,
+    pub configs: Vec<ClusterConfig>,
     policy: PolicyHandle,
 }
 
@@ -289,6 +289,8 @@ impl Environment {
             request: id,
             at,
             may_read: &|_| Ok(()),
+            person: &Person("ann".into()),
+            approved: None,
             ledger: Some(&self.ledger),
         };
         let plan = action.plan(context).await;

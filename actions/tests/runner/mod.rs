@@ -5,6 +5,7 @@ mod act;
 mod apply;
 mod approvals;
 mod cancel;
+mod charts;
 mod crash;
 mod delay;
 mod drain;

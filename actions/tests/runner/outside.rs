@@ -2,7 +2,8 @@
 
 use super::{
     environment::{Environment, NAMESPACE, Working, eventually},
-    steps::{answer, asked},
+    steps,
+    steps::{answer, asked, replicas},
 };
 use crate::{
     environment::{all_rights, with_rights},
@@ -17,7 +18,9 @@ use actions::{
     runbook::{Runbook, Statement},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
-use ledger::{Asks, Formula, Operation::*, RequestId, RequestState, RunChoice, StepState};
+use ledger::{
+    Asks, Flow, Formula, Operation::*, RequestId, RequestState, RunChoice, Step, StepState, placeholder,
+};
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -102,6 +105,19 @@ async fn a_put_without_an_answer_is_sent_again() {
     let _runner = env.runner("w1").await;
     let (state, note) = env.end(id).await;
     assert_eq!((state, count(&stand_in, "PUT")), (RequestState::Succeeded, 3), "{note}");
+}
+
+#[tokio::test]
+async fn a_call_whose_body_has_no_value_fails_at_once() {
+    let env = steps::environment("outside_no_value").await;
+    let missing = Formula::Field(Box::new(replicas("cart")), Box::new(Formula::Value("missing".into())));
+    let body = json!({"count": placeholder(&missing)});
+    let address = Formula::Value("es/_cluster/settings".into());
+    let call = Step::Http { method: "PUT".into(), address, body, answer: None };
+    let id = steps::ask(&env, vec![call], Flow::default()).await;
+    let _runner = env.runner("w1").await;
+    let asked = asked(&env, id).await;
+    assert!(matches!(&asked.asks, Asks::Failure { why } if why.contains("missing")), "{asked:?}");
 }
 
 /// The first worker crashes while it waits for the answer.

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::process::Command;
 
-const WORKLOAD: &str = r#"
+pub const WORKLOAD: &str = r#"
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: {{ .Release.Name }}}
@@ -60,7 +60,7 @@ metadata: {name: copy}
 data: {found: {{ len (lookup "v1" "Secret" "shop" "db") | quote }}}
 "#;
 
-const LEVEL: &str = r#"
+pub const LEVEL: &str = r#"
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: level}
@@ -82,15 +82,15 @@ metadata: {name: ignored}
 {apiVersion: v1, kind: List, items: [{apiVersion: v1, kind: ConfigMap, metadata: {name: third}}]}
 "#;
 
-struct Helm {
+pub struct Helm {
     program: PathBuf,
     folder: tempfile::TempDir,
-    env: Environment,
+    pub env: Environment,
 }
 
 impl Helm {
     /// Returns `None` if Helm is not installed, and prints why the test is skipped.
-    async fn new(name: &str) -> Option<Helm> {
+    pub async fn new(name: &str) -> Option<Helm> {
         let me = std::env::current_exe().expect("own path");
         let program = me.ancestors().nth(3).expect("the target folder").join("tools/kubernetes/helm/helm");
         if !program.exists() {
@@ -117,7 +117,10 @@ impl Helm {
             ("values.yaml", "replicas: 1\nimage: shop/app:1\n"),
             ("crds/shops.yaml", DEFINITION),
             ("templates/all.yaml", template),
-            ("templates/NOTES.txt", "Runs {{ .Values.image }}."),
+            (
+                "templates/NOTES.txt",
+                "Runs {{ .Values.image }}.{{ with .Values.password }} Use {{ . }}.{{ end }}",
+            ),
         ] {
             std::fs::write(folder.join(name), text).expect("a file");
         }
@@ -131,14 +134,14 @@ impl Helm {
         std::fs::read(self.folder.path().join(format!("web-{version}.tgz"))).expect("a chart")
     }
 
-    async fn upload(&self, version: &str, template: &str) -> String {
+    pub async fn upload(&self, version: &str, template: &str) -> String {
         let (person, now) = (Person("ann".into()), Timestamp::now());
         let chart = self.package(version, template).await;
         let id = self.env.ledger.keep_chart(&person, &chart, now).await.expect("stored");
         format!("upload/{}", id.expect("not too many"))
     }
 
-    async fn history(&self) -> Vec<Revision> {
+    pub async fn history(&self) -> Vec<Revision> {
         helm::revisions(&self.env.cluster(), Some(NAMESPACE), Some("web")).await.expect("the history")
     }
 
@@ -152,9 +155,10 @@ impl Helm {
         self.env.practice.apply(web);
     }
 
-    async fn succeeds(&self, line: &str) {
+    pub async fn succeeds(&self, line: &str) {
         let id = self.env.ask(line).await;
         self.env.ends(id, RequestState::Succeeded).await;
+        assert_eq!(self.env.view(id).await.request.revision, 1, "{line}: people were asked once");
     }
 }
 
@@ -297,6 +301,26 @@ async fn a_change_that_a_crash_interrupts_is_taken_back() {
     assert!(note.contains("helm was interrupted"), "{note}");
     assert_eq!(helm.env.image("web"), "shop/app:1");
     assert_eq!(helm.history().await[0].status, "deployed");
+}
+
+/// The change takes longer than Petrel waits for a cluster that does not respond.
+#[tokio::test]
+async fn an_error_after_a_long_change_does_not_hide_its_result() {
+    let Some(helm) = Helm::new("release_long").await else { return };
+    let chart = helm.upload("1.0.0", LEVEL).await;
+    let short = |plan: &mut Plan| plan.verify.within_s = 1;
+    let id = helm.env.ask_with(&format!("helm-install web {chart}"), short).await;
+    helm.env.practice.faults().latency(Duration::from_millis(300));
+    let _runner = helm.env.runner("w1").await;
+    eventually("the end of the change", || async {
+        let name = "sh.helm.release.v1.web.v1";
+        let revision = helm.env.practice.get("v1", "Secret", Some(NAMESPACE), name);
+        revision.is_some_and(|revision| revision["metadata"]["labels"]["status"] == "deployed")
+    })
+    .await;
+    helm.env.practice.faults().fail_next(1, 503);
+    helm.env.practice.faults().latency(Duration::ZERO);
+    helm.env.ends(id, RequestState::Succeeded).await;
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::{
     APPROVAL_LASTS_S, Asks, Condition, Counted, Decided, EntryFilter, Flow, Formula, Item, ObjectRef,
     Operation, PatchKind, Phase, Plan, Read, Refusal, Request, RequestId, RequestState, RequestView, Run,
-    RunChoice, RunQuestion, Shown, Step, StepState, UndoWhen, placeholder,
+    RunChoice, RunQuestion, RunWait, Shown, Step, StepState, UndoWhen, Watch, placeholder,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -283,6 +283,33 @@ async fn a_waiting_run_can_be_cancelled() {
     env.cancel(id).await;
     let note = env.ends(id, RequestState::Cancelled).await;
     assert!(note.contains("step 1 of 2 (change Deployment checkout) was done and stays"), "{note}");
+}
+
+#[tokio::test]
+async fn runs_that_wait_for_a_silent_cluster_do_not_delay_others() {
+    let env = environment("steps_silent").await;
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let config = json!({
+        "name": "silent", "server": format!("http://{}", silent.local_addr().unwrap()), "timeout_s": 1000,
+    });
+    let stuck = ask(&env, vec![wait(has("cart", 3), 3600)], Flow::default()).await;
+    let now = Timestamp::now();
+    let claim = env.ledger.claim_runs("w0", Duration::from_secs(9), 9, now).await.unwrap().remove(0);
+    let conditions = vec![Condition::Live { until: has("cart", 3), fails: None, show: None }];
+    let watch = Watch { cluster: "silent".into(), person: claim.request.ask.person, conditions };
+    let until = RunWait::new("the cart has grown", now, now + SignedDuration::from_hours(1));
+    let until = RunWait { watch: Some(watch), due_at: now, ..until };
+    env.ledger.pause_run(&claim.fence, &until, now).await.unwrap();
+
+    let mut parts = env.parts();
+    parts.configs.push(serde_json::from_value(config).unwrap());
+    let _runner = parts.runner("w1", Duration::from_secs(1)).await;
+    let other =
+        env.ask_with("scale deploy/stock 3", |plan| plan.steps.push(wait(has("cart", 3), 3600))).await;
+    paused(&env, other).await;
+    env.practice.apply(deployment("cart", 3, "shop/app:1"));
+    env.ends(other, RequestState::Succeeded).await;
+    assert!(!env.view(stuck).await.request.state.is_final());
 }
 
 #[tokio::test]

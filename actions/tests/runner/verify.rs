@@ -23,6 +23,18 @@ async fn an_image_that_crashes_is_undone() {
     assert_eq!(states, [StepState::Done, StepState::Done]);
 }
 
+#[tokio::test]
+async fn undoing_the_restart_of_a_crashing_workload_does_not_wait_for_its_rollout() {
+    let env = Environment::new("runner_crashed_before").await;
+    env.practice.apply(deployment("checkout", 1, "crash"));
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("restart deploy/checkout").await;
+    let note = env.ends(id, RequestState::RolledBack).await;
+    let (_, problem) = note.split_once("Undone, but there is a problem: ").expect(&note);
+    assert!(problem.contains("CrashLoopBackOff"), "{note}");
+}
+
 /// Fixes a Deployment whose second release has exceeded its progress deadline, with `line`.
 /// The controller is slow.
 /// For a while after a change, the old condition appears with the new `observedGeneration`.

@@ -1,0 +1,177 @@
+//! Tests that a Helm chart harms nobody else, and reveals no secret values.
+
+use super::environment::{CLUSTER, Environment, NAMESPACE};
+use super::release::{Helm, LEVEL, WORKLOAD};
+use actions::gate::Submitted;
+use futures::{StreamExt, stream::FuturesUnordered};
+use jiff::Timestamp;
+use ledger::{Ask, Related, RequestState, Target, private::tables_with, testing};
+use serde_json::{Value, json};
+
+const SECRET: &str = "sw0rdfish";
+/// A chart that copies a secret value to places without a telling name.
+const COPIES: &str = r#"
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {containers: [{name: app, image: shop/app:1, args: [--db, "{{ .Values.password }}"]}]}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: web}
+data: {login: "app {{ .Values.password }}", encoded: "{{ .Values.password | b64enc }}"}
+"#;
+const ENDLESS: &str = "{{ $all := until 60000 }}{{ range $all }}{{ range $all }}{{ end }}{{ end }}";
+
+/// Returns the ConfigMap `level` as a hook with this deletion policy.
+fn hook(policy: &str) -> String {
+    let annotations = format!("{{helm.sh/hook: pre-install, helm.sh/hook-delete-policy: {policy}}}");
+    LEVEL.replace("{name: level}", &format!("{{name: level, annotations: {annotations}}}"))
+}
+
+/// Creates a ConfigMap `level` that does not belong to the chart.
+fn create_level(env: &Environment, annotations: Value) {
+    let metadata = json!({"name": "level", "namespace": NAMESPACE, "annotations": annotations});
+    let data = json!({"LEVEL": "by hand"});
+    env.practice.apply(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}));
+}
+
+fn level(env: &Environment) -> Option<Value> {
+    Some(env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level")?["data"]["LEVEL"].clone())
+}
+
+/// Asks for `helm-install web` in the name of a person, with a file of values.
+async fn install(env: &Environment, who: &str, chart: &str, values: &str) -> Submitted {
+    let ask = Ask {
+        actor: format!("console:{who}").parse().expect("an actor"),
+        place: None,
+        line: format!("helm-install web {chart}"),
+        action: "helm-install".into(),
+        parameters: json!({"chart": chart, "values": values}),
+        target: Target::new(CLUSTER, Some(NAMESPACE), "Release", "web"),
+        why: None,
+        ..testing::ask("")
+    };
+    env.gate().submit(ask, &Related::Nothing, Timestamp::now()).await.expect("an answer")
+}
+
+#[tokio::test]
+async fn a_hook_neither_changes_nor_deletes_objects_of_others() {
+    let Some(helm) = Helm::new("charts_hooks").await else { return };
+    let mut late = Vec::new();
+    for policy in ["hook-succeeded", "hook-failed", "before-hook-creation"] {
+        let line = format!("helm-install web {}", helm.upload("1.0.0", &hook(policy)).await);
+        late.push(helm.env.ask(&line).await);
+        create_level(&helm.env, Value::Null);
+        let refused = helm.env.refused(&line).await;
+        assert!(refused.contains("ConfigMap level exists already"), "{policy}: {refused}");
+        helm.env.practice.delete("v1", "ConfigMap", Some(NAMESPACE), "level");
+    }
+    create_level(&helm.env, Value::Null);
+    let _runner = helm.env.runner("w1").await;
+    for id in late {
+        let note = helm.env.ends(id, RequestState::Failed).await;
+        assert!(note.contains("ConfigMap level exists already"), "{note}");
+    }
+    assert_eq!(level(&helm.env), Some("by hand".into()));
+}
+
+#[tokio::test]
+async fn people_approve_that_a_hook_replaces_the_object_of_another_hook() {
+    let Some(helm) = Helm::new("charts_foreign").await else { return };
+    let line = format!("helm-install web {}", helm.upload("1.0.0", &hook("before-hook-creation")).await);
+    let id = helm.env.ask(&line).await;
+    create_level(&helm.env, json!({"helm.sh/hook": "pre-install"}));
+    let _runner = helm.env.runner("w1").await;
+    helm.env.ends(id, RequestState::Succeeded).await;
+    let request = helm.env.view(id).await.request;
+    assert_eq!(request.revision, 2, "people were asked again");
+    let warning = "a hook replaces ConfigMap level, which another hook has created";
+    assert!(request.plan.blast.notes.iter().any(|note| note == warning), "{:?}", request.plan.blast.notes);
+    assert_eq!(level(&helm.env), Some("info".into()));
+}
+
+#[tokio::test]
+async fn people_are_asked_again_if_an_upgrade_would_overwrite_newer_changes() {
+    let Some(helm) = Helm::new("charts_drift").await else { return };
+    let runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    runner.stop().await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set replicas=3")).await;
+    let mut live = helm.env.get("Deployment", "web").expect("the deployment");
+    live["spec"]["replicas"] = 9.into();
+    helm.env.practice.apply(live);
+    let _runner = helm.env.runner("w2").await;
+    helm.env.ends(id, RequestState::Succeeded).await;
+    let request = helm.env.view(id).await.request;
+    assert_eq!(request.revision, 2);
+    assert!(request.plan.diff.contains("-  replicas: 9"), "{}", request.plan.diff);
+}
+
+#[tokio::test]
+async fn secret_values_are_hidden_wherever_a_chart_copies_them() {
+    let Some(helm) = Helm::new("charts_secrets").await else { return };
+    let values = format!("password: {SECRET}\n");
+    let fails = r#"{{ fail (printf "cannot log in with %s" .Values.password) }}"#;
+    let chart = helm.upload("0.1.0", fails).await;
+    let Submitted::NoPlan(why) = install(&helm.env, "ann", &chart, &values).await else { panic!("a plan") };
+    assert!(why.contains("cannot log in with (hidden)"), "{why}");
+
+    let chart = helm.upload("1.0.0", COPIES).await;
+    let _runner = helm.env.runner("w1").await;
+    let Submitted::Request { request, .. } = install(&helm.env, "ann", &chart, &values).await else {
+        panic!("no request")
+    };
+    helm.env.ends(request.id, RequestState::Succeeded).await;
+    let diff = &request.plan.diff;
+    for part in ["login: app (hidden)", "encoded: (hidden)", "- (hidden)"] {
+        assert!(diff.contains(part), "{part}: {diff}");
+    }
+    assert_eq!(tables_with(&helm.env.owner_url, SECRET).await, Vec::<String>::new());
+    let newest = helm.history().await[0].read(&helm.env.cluster()).await.expect("the release");
+    assert!(newest.info.notes.contains(SECRET) && !newest.values_and_notes().contains(SECRET));
+
+    // A new password is a change that approvers can see.
+    let line = format!("helm-upgrade web {chart} --set image=shop/app:2");
+    assert!(!helm.env.planned(&line, |_| {}).await.plan.diff.contains("login"));
+    let set = json!({"chart": chart, "values": "password: sw0rdfish-2"});
+    let mut ask = helm.env.planned(&line, |_| {}).await.ask;
+    (ask.key, ask.parameters) = ("another".into(), set);
+    let submitted = helm.env.gate().submit(ask, &Related::Nothing, Timestamp::now()).await;
+    let Ok(Submitted::Request { request, .. }) = submitted else { panic!("{submitted:?}") };
+    assert!(request.plan.diff.contains("+  login: app (hidden, changed)"), "{}", request.plan.diff);
+}
+
+#[tokio::test]
+async fn one_person_cannot_block_the_charts_of_others() {
+    let Some(helm) = Helm::new("charts_endless").await else { return };
+    let [endless, level] = [helm.upload("1.0.0", ENDLESS).await, helm.upload("1.0.1", LEVEL).await];
+    let mut all: FuturesUnordered<_> = (0..8).map(|_| install(&helm.env, "ann", &endless, "")).collect();
+    let first = all.next().await;
+    assert!(
+        matches!(&first, Some(Submitted::NoPlan(why)) if why.contains("only one at a time")),
+        "{first:?}"
+    );
+    let other = install(&helm.env, "bob", &level, "").await;
+    assert!(matches!(other, Submitted::Request { .. }), "{other:?}");
+}
+
+#[tokio::test]
+async fn people_learn_that_definitions_may_remain_after_a_failed_installation() {
+    let Some(helm) = Helm::new("charts_remains").await else { return };
+    // Helm refuses to change this object, but only after it has created the definitions.
+    create_level(&helm.env, Value::Null);
+    let chart = helm.upload("1.0.0", LEVEL).await;
+    let id = helm.env.ask(&format!("helm-install web {chart}")).await;
+    let _runner = helm.env.runner("w1").await;
+    let note = helm.env.ends(id, RequestState::RolledBack).await;
+    assert!(note.contains("CustomResourceDefinitions of the chart may remain"), "{note}");
+    let definition = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
+    assert!(helm.env.practice.get(definition.0, definition.1, None, "shops.example.org").is_some());
+    assert_eq!(level(&helm.env), Some("by hand".into()));
+}
