@@ -92,9 +92,29 @@ fn a_value_cannot_become_code_of_a_shell() {
         let clauses = "about \"x\"\n  target pod: \"Pod\"\n  param folder: text \"Folder\"";
         report(&format!("runbook \"a-b\" {{\n  {clauses}\n  then [ exec(pod, {command}) ]\n}}\n"))
     };
-    assert_eq!(found(r#"["sh", "-c", "df \"$1\"", "sh", folder]"#), "");
-    let refused = found(r#"["/bin/sh", "-ec", "df " + folder]"#);
-    assert!(refused.contains("the shell would execute these values as code"), "{refused}");
+    for command in [
+        r#"["sh", "-c", "df \"$1\"", "sh", folder]"#,
+        r#"["bash", "-e", "/opt/clean.sh", "-c", folder]"#,
+        r#"["python3", "-m", "http.server", "-d", folder]"#,
+        r#"["tar", "-c", folder]"#,
+    ] {
+        assert_eq!(found(command), "");
+    }
+    for command in [
+        r#"["/bin/sh", "-ec", "df " + folder]"#,
+        r#"["sh", "-x", "-c", folder]"#,
+        r#"["sh", "-ce", folder]"#,
+        r#"["bash", "--norc", "-o", "pipefail", "-c", folder]"#,
+        r#"["env", "A=1", "sh", "-c", folder]"#,
+        r#"["busybox", "sh", "-c", folder]"#,
+        r#"["timeout", "5", "sh", "-c", folder]"#,
+        r#"["su", "app", "-s", "/bin/bash", "-c", folder]"#,
+        r#"["python3", "-c", folder]"#,
+        r#"["node", "--eval", folder]"#,
+    ] {
+        let refused = found(command);
+        assert!(refused.contains("the shell would execute these values as code"), "{command}: {refused}");
+    }
 }
 
 /// Defines one test with a snapshot for each error. Each test has clauses and steps of a runbook.

@@ -32,7 +32,22 @@ static FUNCTIONS: [(&str, RangeInclusive<usize>); 12] = [
     ("time", 0..=0),
 ];
 
-const SHELLS: [&str; 5] = ["sh", "bash", "ash", "dash", "zsh"];
+/// Shells and interpreters, with the letters of their options that code follows.
+const INTERPRETERS: [(&str, &str); 13] = [
+    ("sh", "c"),
+    ("bash", "c"),
+    ("ash", "c"),
+    ("dash", "c"),
+    ("ksh", "c"),
+    ("zsh", "c"),
+    ("su", "c"),
+    ("python", "c"),
+    ("perl", "eE"),
+    ("ruby", "e"),
+    ("lua", "e"),
+    ("node", "ep"),
+    ("php", "r"),
+];
 
 /// Functions that read the current state.
 /// A condition for `wait` needs one of them, because otherwise its value never changes.
@@ -55,13 +70,7 @@ impl Checker<'_> {
 
     /// Reports values in the code of a shell, because the shell would execute them (G12).
     fn shell(&mut self, words: &[Term]) {
-        if let [program, option, code, ..] = words
-            && let (Part::Text(program), Part::Text(option)) = (&program.value, &option.value)
-            && SHELLS.contains(&program.rsplit('/').next().unwrap_or_default())
-            && option.starts_with('-')
-            && option.ends_with('c')
-            && !matches!(code.value, Part::Text(_))
-        {
+        if let Some(code) = executed(words) {
             let help =
                 r#"write the code in quotes, and values after it: ["sh", "-c", "df \"$1\"", "sh", folder]"#;
             self.error(code.span, "the shell would execute these values as code", help);
@@ -142,6 +151,43 @@ impl Checker<'_> {
             }
             _ => term.value.parts().into_iter().find_map(|part| self.answer_in(part)),
         }
+    }
+}
+
+/// Returns the part of a command that a shell or interpreter executes as code, unless it is a text.
+/// Other programs can come first: `["timeout", "5", "sh", "-ec", code]`.
+fn executed(words: &[Term]) -> Option<&Term> {
+    let (mut letters, mut is_code) = (None, false);
+    for word in words {
+        let Part::Text(text) = &word.value else {
+            if is_code {
+                return Some(word);
+            }
+            continue;
+        };
+        if let Some(option) = text.strip_prefix('-') {
+            is_code |= letters.is_some_and(|letters| is_for_code(option, letters));
+            continue;
+        }
+        // `python3.12` is `python`.
+        let name = text.rsplit('/').next().unwrap_or_default();
+        let name = name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
+        match INTERPRETERS.iter().find(|(known, _)| *known == name) {
+            // The words after the code, or after the file of a script, are only its arguments.
+            _ if is_code => return None,
+            None if letters.is_some() && text.contains(['/', '.']) => return None,
+            None => {}
+            Some((_, its)) => letters = Some(*its),
+        }
+    }
+    None
+}
+
+/// Whether code follows an option, which is given without its first dash.
+fn is_for_code(option: &str, letters: &str) -> bool {
+    match option.strip_prefix('-') {
+        Some(name) => ["eval", "print", "command"].contains(&name),
+        None => option.contains(|letter| letters.contains(letter)),
     }
 }
 
