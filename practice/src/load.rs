@@ -14,7 +14,9 @@ const CPU: &str = "practice.petrel.dev/cpu";
 
 /// Returns a pseudorandom value between 0 and 1, which depends only on `seed` and `number`.
 fn chance(seed: &str, number: i64) -> f64 {
-    (object::fnv(format!("{seed}/{number}").as_bytes()) >> 11) as f64 / (1_u64 << 53) as f64
+    // The last bytes hardly change the hash. With the number at the end, successive numbers would
+    // give almost the same value.
+    (object::fnv(format!("{number}/{seed}").as_bytes()) >> 11) as f64 / (1_u64 << 53) as f64
 }
 
 /// Annotation of a workload with its usual requests per second. Its ready pods share them. Without
@@ -262,4 +264,20 @@ pub(crate) fn container<'a>(pod: &'a Value, name: &str) -> Option<&'a Value> {
         .iter()
         .chain(list(pod, &["spec", "initContainers"]))
         .find(|container| text(container, &["name"]) == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// Log patrol reports a new warning that repeats.
+    #[test]
+    fn warnings_do_not_come_in_a_row() {
+        let pod = json!({"metadata": {"name": "db-0"}});
+        let lines = log(&pod, "postgres", 1_798_000_000, 1_798_000_000 + KEPT * PACE, false);
+        let is_warning = |line: &Line| line.text.starts_with("level=warn");
+        let most = lines.windows(20).map(|some| some.iter().filter(|line| is_warning(line)).count()).max();
+        assert!(lines.iter().any(is_warning) && most < Some(5), "{most:?}");
+    }
 }

@@ -13,6 +13,9 @@ use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// How often to read the labels of all pods again. A new pod causes a request at once.
 const AGAIN: Duration = Duration::from_secs(300);
+/// How soon to try again after a failed request.
+/// Until then, new logs have no labels.
+const AFTER_FAILURE: Duration = Duration::from_secs(5);
 /// Minimum delay between two requests.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Maximum number of pods in one response, to save memory.
@@ -81,14 +84,7 @@ impl Api {
 
     /// Keeps the labels of pods up to date. Never returns.
     pub async fn watch(&self, shared: &Shared) {
-        loop {
-            match self.list().await {
-                Ok(pods) => shared.set_pods(pods),
-                Err(why) => tracing::warn!(why, "cannot get the labels of pods"),
-            }
-            tokio::time::sleep(PAUSE).await;
-            let _ = tokio::time::timeout(AGAIN, shared.pods_wanted.notified()).await;
-        }
+        keep_current(shared, || self.list()).await
     }
 
     async fn list(&self) -> Result<Pods, String> {
@@ -115,6 +111,25 @@ impl Api {
     }
 }
 
+async fn keep_current(shared: &Shared, list: impl AsyncFn() -> Result<Pods, String>) {
+    let mut has_failed = false;
+    loop {
+        let listed = list().await;
+        if let Err(why) = &listed
+            && !has_failed
+        {
+            tracing::warn!(why, "cannot get the labels of pods; trying again");
+        }
+        has_failed = listed.is_err();
+        if let Ok(pods) = listed {
+            shared.set_pods(pods);
+        }
+        tokio::time::sleep(PAUSE).await;
+        let pause = if has_failed { AFTER_FAILURE } else { AGAIN };
+        let _ = tokio::time::timeout(pause, shared.pods_wanted.notified()).await;
+    }
+}
+
 fn source(pod: PodMeta) -> (String, Source) {
     let mut source = Source::new();
     let release = RELEASE.iter().find_map(|label| pod.labels.get(*label)).cloned();
@@ -137,6 +152,23 @@ fn source(pod: PodMeta) -> (String, Source) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::atomic::{AtomicU32, Ordering};
+    use tokio::sync::Notify;
+
+    #[tokio::test]
+    async fn the_agent_soon_asks_again_for_labels_after_a_failure() {
+        let (shared, calls, again) = (Shared::default(), AtomicU32::new(0), Notify::new());
+        let list = async || {
+            if calls.fetch_add(1, Ordering::Relaxed) > 0 {
+                again.notify_one();
+            }
+            Err("no connection".to_string())
+        };
+        tokio::select! {
+            () = keep_current(&shared, list) => {}
+            asked = tokio::time::timeout(AFTER_FAILURE * 6, again.notified()) => asked.unwrap(),
+        }
+    }
 
     #[test]
     fn labels_workload_and_release_come_from_the_metadata_of_a_pod() {
