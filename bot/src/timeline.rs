@@ -353,10 +353,16 @@ fn tone(request: &Request) -> Option<&'static str> {
 }
 
 fn of_request(request: &Request, at: Timestamp) -> Moment {
-    let state = request.state.as_str().replace('_', " ");
+    let person = request.ask.person.to_string();
+    // Only the name after these states would look like the name of the approver.
+    let (state, by) = match request.state {
+        RequestState::Awaiting => (format!("needs approval, requested by {person}"), None),
+        RequestState::Approved => (format!("approved, requested by {person}"), None),
+        state => (state.as_str().replace('_', " "), Some(person)),
+    };
     Moment {
         tone: tone(request).unwrap_or("neutral"),
-        by: Some(request.ask.person.to_string()),
+        by,
         link: Some(format!("/requests/{}", request.id)),
         ..Moment::new(at, format!("{}: {state}", request.plan.summary), Guard::request(request))
     }
@@ -408,6 +414,17 @@ fn page(target: &Target) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ledger::{Decision, RequestId, testing};
+
+    #[test]
+    fn a_waiting_request_names_its_requester_as_such() {
+        let (shown, ask) = (testing::shown(&testing::plan("checkout")), testing::ask("checkout"));
+        let quorum = testing::quorum(1);
+        let decision = Decision::Needs { rule: String::new(), quorum };
+        let request = Request::new(RequestId::new(), ask, shown, decision, String::new(), testing::NOW);
+        let Moment { text, by, .. } = of_request(&request, testing::NOW);
+        assert!(text.ends_with(": needs approval, requested by ann") && by.is_none(), "{text}, {by:?}");
+    }
 
     #[test]
     fn annotations_are_named_only_if_nothing_else_has_changed() {

@@ -110,6 +110,7 @@ async fn a_pipeline_gets_a_proof_when_somebody_else_approves() {
     let claims = proof::verify(decision["proof"].as_str().unwrap(), &key, Timestamp::now()).unwrap();
     assert_eq!(claims.digest, proof::digest("Deploy web 1.4", "2 migrations"));
     assert_eq!((claims.approved_by, claims.cluster.as_str()), (vec!["bob".to_string()], "prod-eu"));
+    assert_eq!((claims.namespace.as_str(), claims.labels["environment"].as_str()), ("shop", "live"));
 
     let (headers, body) = tokio::time::timeout(PATIENCE, env.posted.recv()).await.unwrap().unwrap();
     let signature = hex::decode(headers["petrel-signature"].to_str().unwrap()).unwrap();

@@ -1,7 +1,7 @@
 //! Tests commands and clicks in a chat room, with a real database, a simulated cluster and all
 //! workers of a replica.
 
-use crate::environment::{self, Environment, actor, ops};
+use crate::environment::{self, Environment, POLICY, ROOM, actor, ops};
 use bot::cards::Card;
 use bot::commands::completion;
 use bot::commands::grammar::{Context, parse};
@@ -85,6 +85,29 @@ async fn typing_errors_are_private_and_come_with_the_right_command() {
     assert!(told.contains("Deployment shop/chekout does not exist"), "{told}");
     assert!(told.contains("Did you mean `restart deploy/checkout -n shop -c prod-eu`?"), "{told}");
     assert_eq!(env.cards("ops", "ann").await, []);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missing_reason_is_named_together_with_the_command() {
+    let policy = POLICY.replace("[\"restart\"], ", "[\"restart\"], needs_why = true, ");
+    let env = Environment::under(&policy, "chat_why", ROOM).await;
+    let told = env.post("ann", "restart deploy/checkout").await.expect("a private answer");
+    assert_eq!(told, "Needs a reason\n`restart deploy/checkout -n shop -c prod-eu`\n");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_room_of_a_drill_reads_how_it_ended() {
+    let env = Environment::new("chat_drill").await;
+    let card = env.ask("drill pod-kill deploy/checkout").await;
+    assert_eq!(env.click("bob", "approve", &card).await, None);
+    let page = card.link.unwrap().replace("/requests/", "/drills/");
+    let report = eventually("the report", async || {
+        let cards = env.cards("ops", "ann").await;
+        cards.iter().find(|card| card.link.as_ref() == Some(&page)).cloned().ok_or(cards)
+    })
+    .await;
+    assert_eq!(report.title, "Drill pod-kill: Deployment checkout");
+    assert!(report.text.unwrap().starts_with("Not detected; fixed after "));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -207,6 +230,21 @@ async fn events_of_a_dead_process_are_handled_once_by_another() {
     assert_eq!(lines, ["restart deploy/checkout", "whoami"], "each line is there, once");
     let requests = ledger.requests(&RequestFilter { limit: 10, ..RequestFilter::default() }).await;
     assert_eq!(requests.unwrap().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_command_of_a_dead_process_delays_no_other() {
+    let env = Environment::new("chat_rescue_slow").await;
+    env.faults().latency(Duration::from_secs(6));
+    for line in ["get deploy", "whoami"] {
+        let event = ChatEvent::Line { text: line.into() };
+        let arrival = Arrival { key: line.into(), actor: actor("ann"), place: ops(), event, reply_to: None };
+        let ledger = &env.app.ledger;
+        ledger.receive(&arrival, "a-dead-one", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
+    }
+    env.titled("ops", "ann", "You are ann").await;
+    let cards = env.cards("ops", "ann").await;
+    assert!(cards.iter().all(|card| card.table.is_none()), "the slow answer comes later: {cards:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

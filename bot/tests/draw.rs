@@ -351,7 +351,17 @@ fn the_title_of_a_result_has_no_reason_because_everybody_in_a_room_reads_it() {
 fn a_rollback_does_not_look_like_a_new_release() {
     let mut request = request(Ask { action: "rollback".into(), ..ask() }, needs(1, false));
     request.plan.diff = "-  image: shop/checkout:3.1.0\n+  image: shop/checkout:3.0.7\n".into();
-    assert_eq!(card(&view(request)).title, "Roll back checkout 3.1.0 → 3.0.7");
+    assert_eq!(card(&view(request.clone())).title, "Roll back checkout 3.1.0 → 3.0.7");
+    request.ask.action = "set-image".into();
+    assert_eq!(card(&view(request)).title, "Update checkout 3.1.0 → 3.0.7");
+}
+
+#[test]
+fn an_approver_first_sees_when_why_and_for_whom() {
+    let ask = Ask { not_before: Some(at(7200)), ..ask() };
+    let card = card(&view(request(ask, needs(1, false))));
+    let first: Vec<&str> = card.fields[..card.points()].iter().map(|(label, _)| label.as_str()).collect();
+    assert_eq!(first, ["Impact", "Warning", "Starts", "Why", "Requested by"]);
 }
 
 #[test]

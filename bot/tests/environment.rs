@@ -27,7 +27,7 @@ pub const WITHIN: Duration = Duration::from_secs(30);
 /// Configuration of the room `ops`, where commands need neither cluster nor namespace.
 pub const ROOM: &str = "[[room]]\nplace = \"console:ops\"\ncluster = \"prod-eu\"\nnamespace = \"shop\"\n";
 
-const POLICY: &str = r#"
+pub const POLICY: &str = r#"
 person = [
     { name = "ann", identities = ["console:ann"], groups = ["oncall"] },
     { name = "bob", identities = ["console:bob", "slack:T1:UBOB"], groups = ["sre"] },

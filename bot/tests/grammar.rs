@@ -210,6 +210,7 @@ fn an_error_has_the_corrected_command() {
         ("whats broken", Some("incidents"), false),
         ("who is on call", Some("on-call"), false),
         ("who did this", Some("help"), false),
+        ("pods -n shop -c prod-eu", Some("get pods -n shop -c prod-eu"), false),
         ("deny 1f3c9a2b", Some("deny 1f3c9a2b"), true),
         ("scale deploy/a", None, false),
     ] {

@@ -14,6 +14,7 @@ mod console;
 mod draw;
 mod environment;
 mod external;
+mod forms;
 mod git;
 mod grammar;
 mod healing;

@@ -101,7 +101,10 @@ async fn a_spent_error_budget_opens_an_incident_and_stops_risky_changes() {
     let card = env.titled("ops", "ann", "ErrorBudgetBurn at shop/Deployment checkout").await;
     assert!(card.text.unwrap().contains("2 % of the requests failed in the last hour"));
     let budget = card.fields.iter().find(|(label, _)| label == "Error budget").unwrap();
-    assert!(budget.1.starts_with("checkout is well: spent"), "{budget:?}");
+    assert!(
+        budget.1.starts_with("spent") && budget.1.ends_with("(objective \"checkout is well\")"),
+        "{budget:?}"
+    );
     let browser = Browser::sign_in(serve::router(env.app.clone()), "ann").await;
     let page = browser.get("/clusters/prod-eu/shop/deployment/checkout").await.text;
     assert!(page.contains("Error budget") && page.contains("Target: 99.9% within 30d"), "{page}");

@@ -38,6 +38,9 @@ pub enum Mood {
     Hangs,
     /// The platform demands a pause of this duration.
     Busy(Duration),
+    Down,
+    /// Nobody has invited Petrel.
+    Closed,
 }
 
 /// A simulated chat platform. Stores all versions of each message by room.
@@ -67,6 +70,8 @@ impl ChatPlatform for Fake {
             match mood {
                 Mood::Hangs => std::future::pending::<()>().await,
                 Mood::Busy(wait) => return Err(Undelivered::paced(wait)),
+                Mood::Down => return Err(Undelivered::later("no answer")),
+                Mood::Closed => return Err(Undelivered::blocked("not in the channel")),
                 Mood::Fine => {}
             }
             let mut messages = self.1.messages.lock().unwrap();
@@ -132,16 +137,42 @@ async fn a_run_with_an_unknown_result_is_announced() {
     assert_eq!(env.event("slack:T1:UBOB", "slack:T1:C2", typed("get pods -n shop -c prod-eu")).await, None);
     platform.until("slack:T1:C2", "the answer", |cards| cards.len() == 1).await;
     assert_eq!(env.post("ann", "restart deploy/checkout").await, None);
-    let app = &env.app;
-    let claim = app.ledger.claim_runs("w", WITHIN, 1, Timestamp::now()).await.unwrap().pop().unwrap();
-    let why = Ended::Unknown("the cluster did not answer".into());
-    app.ledger.end_run(&claim.fence, &why, Timestamp::now()).await.unwrap();
+    let ledger = &env.app.ledger;
+    let run = async || {
+        let claim = ledger.claim_runs("w", WITHIN, 1, Timestamp::now()).await.unwrap().pop().unwrap();
+        let why = Ended::Unknown("the cluster did not answer".into());
+        ledger.end_run(&claim.fence, &why, Timestamp::now()).await.unwrap();
+        claim.request.id
+    };
+    let id = run().await;
     let cards = platform.until("slack:T1:C1", "the alarm", |cards| !cards.is_empty()).await;
     assert!(cards[0].title.starts_with("Result unknown: restart"), "{}", cards[0].title);
-    assert_eq!(cards[0].link, Some(format!("/requests/{}", claim.request.id)));
+    assert_eq!(cards[0].link, Some(format!("/requests/{id}")));
     let in_both = async || env.cards("ops", "ann").await.len() >= 2;
     eventually("the alarm in the room where it was asked", in_both).await;
     assert_eq!(platform.room("slack:T1:C2").len(), 1, "the room shows only the answer to the command");
+
+    platform.mood("slack:T1:C9", Mood::Closed);
+    let line = typed("restart deploy/checkout -n shop -c prod-eu");
+    assert_eq!(env.event("slack:T1:UBOB", "slack:T1:C9", line).await, None);
+    run().await;
+    let is_alarm = |card: &Card| card.title.starts_with("Result unknown: restart");
+    platform.until("slack:T1:UBOB", "the alarm for bob", |cards| cards.iter().any(is_alarm)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_an_outage_no_room_reads_that_an_answer_will_follow() {
+    let (env, platform) = environment("doors_late", "").await;
+    platform.mood("slack:T1:DOWN", Mood::Down);
+    let (place, ledger) = (Place("slack:T1:DOWN".into()), &env.app.ledger);
+    let card = draw::json(&Card::titled(bot::cards::Tone::Working, "Still looking"));
+    ledger.say("inbox:1:wait", &place, None, &card).await.unwrap();
+    let given_up = async || {
+        let gauges = ledger.gauges().await.unwrap();
+        if gauges.undelivered_cards == 0 { Ok(gauges) } else { Err(gauges) }
+    };
+    assert_eq!(eventually("Petrel to drop the card", given_up).await.given_up_cards, 0);
+    assert_eq!(platform.tries("slack:T1:DOWN"), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,8 +1,9 @@
 //! Tests runbooks, from the file to the command in a chat.
 
-use crate::environment::{Environment, ROOM};
+use crate::environment::{Environment, POLICY, ROOM, actor};
 use crate::script::namespaces;
 use bot::cards::Card;
+use jiff::Timestamp;
 use ledger::testing::eventually;
 use serde_json::json;
 use std::fs;
@@ -41,6 +42,10 @@ const TELL: &str = r#"runbook "web-tell" {
 "#;
 
 async fn environment(name: &str) -> (Environment, tempfile::TempDir) {
+    under(POLICY, name).await
+}
+
+async fn under(policy: &str, name: &str) -> (Environment, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("web.heal"), GROW).unwrap();
     fs::write(folder.path().join("ask.heal"), ASK).unwrap();
@@ -49,7 +54,7 @@ async fn environment(name: &str) -> (Environment, tempfile::TempDir) {
         "{ROOM}[[room]]\nplace = \"console:lobby\"\n[heal]\nrules = \"{}\"\n[sandbox.limits]\nmemory = 1_000_000_000\n",
         folder.path().display()
     );
-    let env = Environment::with(name, &config).await;
+    let env = Environment::under(policy, name, &config).await;
     limits(&env, "Always");
     (env, folder)
 }
@@ -72,8 +77,8 @@ async fn a_runbook_in_the_folder_is_a_command_that_is_approved_and_runs() {
     assert_eq!(env.replicas(), before + 1);
 }
 
-/// Waits for the request's own card in this status. Ignores the message about a question, which has
-/// no buttons.
+/// Waits for the request's own card in this status. Ignores the message about a question, which only
+/// links to it.
 async fn own_card(env: &Environment, status: &str) -> Card {
     eventually(&format!("the request's card in {status}"), async || {
         let mut cards = env.cards("ops", "ann").await.into_iter();
@@ -82,12 +87,34 @@ async fn own_card(env: &Environment, status: &str) -> Card {
     .await
 }
 
+/// Whether a person sees the button "Approve" on a card.
+async fn can_approve(env: &Environment, person: &str, card: &Card) -> bool {
+    let who = env.app.gate.who(&actor(person)).await.unwrap().unwrap();
+    let shown = env.app.card_for(&who, card.clone(), Timestamp::now()).unwrap();
+    shown.buttons.iter().any(|button| button.id == "approve")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_requester_approves_the_next_steps_if_the_request_needed_no_approval() {
+    let policy = POLICY.replace(r#""approve", from = ["sre"], within = "30m""#, r#""allow""#);
+    let (env, _folder) = under(&policy, "runbook_own").await;
+    assert_eq!(env.post("ann", "web-ask deploy/checkout").await, None);
+    let card = own_card(&env, "Needs a decision").await;
+    assert!(can_approve(&env, "ann", &card).await);
+    let notice = env.titled("ops", "ann", "Needs a decision: ").await;
+    assert!(notice.text.unwrap().contains("The requester, or anybody else"));
+    assert_eq!(notice.buttons[0].link, card.link, "the page has the buttons");
+    assert_eq!(env.click("ann", "approve", &card).await, None);
+    own_card(&env, "Succeeded").await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_lists_a_run_that_needs_a_decision_for_those_who_may_decide() {
     let (env, _folder) = environment("runbook_waiting").await;
     let card = env.ask("web-ask deploy/checkout").await;
     assert_eq!(env.click("bob", "approve", &card).await, None);
     let card = own_card(&env, "Needs a decision").await;
+    assert!(can_approve(&env, "bob", &card).await && !can_approve(&env, "ann", &card).await);
     let bob = env.post("bob", "waiting").await.unwrap();
     assert!(bob.contains("1 request needs your approval"), "{bob}");
     let ann = env.post("ann", "waiting").await.unwrap();

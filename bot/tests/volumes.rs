@@ -139,7 +139,6 @@ async fn cost_compares_what_a_pod_requests_with_what_it_needs() {
 
     let rows = card.table.unwrap().rows;
     let batch = rows.iter().find(|row| row[0] == "prod-eu/shop Pod/batch").expect("the pod");
-    assert_eq!(batch[1], "2 cores, 0 KiB");
-    assert!(batch[2..4].iter().all(|cell| cell.starts_with("0.5 cores, ")), "{batch:?}");
-    assert_eq!(batch[6..8], ["44 USD", "33 USD"]);
+    assert_eq!(batch[1..4], ["44 USD", "33 USD", "2 cores, 0 KiB"]);
+    assert!(batch[4..6].iter().all(|cell| cell.starts_with("0.5 cores, ")), "{batch:?}");
 }

@@ -305,7 +305,8 @@ impl Environment {
     pub fn measured(&self, prometheus: &str) -> String {
         let kubeconfig = self.cluster.kubeconfig.display();
         format!(
-            "[[cluster]]\nname = \"measured\"\nkubeconfig = \"{kubeconfig}\"\n[cluster.prometheus]\nurl = \"{prometheus}\"\n"
+            "[[cluster]]\nname = \"measured\"\nkubeconfig = \"{kubeconfig}\"\n\
+             [cluster.prometheus]\nurl = \"{prometheus}\"\n"
         )
     }
 

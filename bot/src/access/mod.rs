@@ -106,9 +106,9 @@ impl App {
             })
         };
         match button {
-            "approve" | "deny" => !is_asker && may_vote(),
+            // Without approvers, only a started run asks for approval, also its requester.
+            "approve" | "deny" | "skip" => guard.approvers.is_empty() || !is_asker && may_vote(),
             "cancel" | "retry" | "undo" | "pull-request" => is_asker || may_vote(),
-            "skip" => guard.approvers.is_empty() || !is_asker && may_vote(),
             "take" | "give-back" => may_act(IncidentAction::Take),
             "silence" => may_act(IncidentAction::Silence),
             _ => true,

@@ -269,10 +269,12 @@ pub(crate) fn short(value: f64) -> String {
     format!("{}{unit}", text.trim_end_matches('0').trim_end_matches('.'))
 }
 
-/// Adds the colours of the dark theme to an SVG. The browser chooses the theme.
+/// Adds the colours of the dark theme to an SVG, and larger labels for small pictures, as on phones.
+/// The browser chooses between them.
 pub(crate) fn adaptive(svg: &str) -> Result<String, NotDrawn> {
     let (head, drawing) = svg.split_once('>').ok_or_else(|| NotDrawn("an SVG without a head".into()))?;
-    Ok(format!("{head}><style>@media (prefers-color-scheme: dark) {{{}}}</style>{drawing}", dark_rules()))
+    let dark = format!("@media (prefers-color-scheme: dark) {{{}}}", dark_rules());
+    Ok(format!("{head}><style>@media (max-width: 480px) {{text{{font-size:22px}}}}{dark}</style>{drawing}"))
 }
 
 /// Encodes RGB pixels as PNG.

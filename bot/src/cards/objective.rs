@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 /// Returns a field with the error budgets of these workloads, or `None` if they have no objectives.
 pub fn budgets(app: &App, workloads: &BTreeSet<String>) -> Option<(String, String)> {
     let all = app.healer.objectives.of(workloads);
-    let line = |state: &ObjectiveState| format!("{}: {state}", state.objective.name);
+    let line = |state: &ObjectiveState| format!("{state} (objective \"{}\")", state.objective.name);
     (!all.is_empty()).then(|| ("Error budget".into(), all.iter().map(line).collect::<Vec<_>>().join("\n")))
 }
 

@@ -7,24 +7,18 @@ use crate::{interfaces::api::proof, workers::checkpoint};
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use serde_json::{Map, Value, json};
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, path::PathBuf, process::ExitCode, time::Duration};
 
-/// The text that people approve.
+/// What people approve. A proof is valid only for exactly this.
 #[derive(Args)]
-struct Shown {
+struct Subject {
     /// What people approve, such as "Deploy web 1.4"
     #[arg(long)]
     title: String,
     /// What people need to know for the decision
     #[arg(long, default_value = "")]
     details: String,
-}
-
-#[derive(Args)]
-pub struct Gate {
-    #[command(flatten)]
-    shown: Shown,
     /// The affected cluster; policy decides by cluster and namespace who may approve
     #[arg(long, short)]
     cluster: String,
@@ -33,6 +27,22 @@ pub struct Gate {
     /// A label for policy rules, such as environment=live; can be repeated
     #[arg(long = "label", value_name = "NAME=VALUE")]
     labels: Vec<String>,
+}
+
+impl Subject {
+    fn labels(&self) -> Result<BTreeMap<String, String>> {
+        let label = |label: &String| {
+            let (name, value) = label.split_once('=').context("a label is NAME=VALUE")?;
+            Ok((name.to_string(), value.to_string()))
+        };
+        self.labels.iter().map(label).collect()
+    }
+}
+
+#[derive(Args)]
+pub struct Gate {
+    #[command(flatten)]
+    subject: Subject,
     /// The approval expires after this time [default: 1h]
     #[arg(long)]
     within: Option<String>,
@@ -60,7 +70,7 @@ pub struct Verify {
     #[arg(long)]
     key: String,
     #[command(flatten)]
-    shown: Shown,
+    subject: Subject,
 }
 
 /// Maximum number of failed calls in a row, one per second. Petrel may restart during the wait.
@@ -97,15 +107,12 @@ impl Gate {
     }
 
     fn body(&self) -> Result<Value> {
-        let label = |label: &String| {
-            let (name, value) = label.split_once('=').context("a label is NAME=VALUE")?;
-            Ok((name.to_string(), Value::from(value)))
-        };
-        let labels = self.labels.iter().map(label).collect::<Result<Map<_, _>>>()?;
-        let details = Some(&self.shown.details).filter(|details| !details.is_empty());
+        let subject = &self.subject;
+        let details = Some(&subject.details).filter(|details| !details.is_empty());
         Ok(json!({
-            "title": self.shown.title, "details": details, "cluster": self.cluster, "namespace": self.namespace,
-            "labels": labels, "within": self.within, "started_by": self.started_by,
+            "title": subject.title, "details": details, "cluster": subject.cluster,
+            "namespace": subject.namespace, "labels": subject.labels()?,
+            "within": self.within, "started_by": self.started_by,
         }))
     }
 }
@@ -128,8 +135,19 @@ impl Approval {
             Ok(claims) => claims,
             Err(why) => bail!("the proof {why}"),
         };
-        let digest = proof::digest(&verify.shown.title, &verify.shown.details);
-        ensure!(claims.digest == digest, "people approved something else: {}", claims.title);
+        let subject = &verify.subject;
+        let is_same = claims.digest == proof::digest(&subject.title, &subject.details)
+            && (&claims.cluster, &claims.namespace) == (&subject.cluster, &subject.namespace)
+            && claims.labels == subject.labels()?;
+        let labels = claims.labels.iter().map(|(name, value)| format!(" --label {name}={value}"));
+        ensure!(
+            is_same,
+            "people approved something else: {:?} -c {} -n {}{}",
+            claims.title,
+            claims.cluster,
+            claims.namespace,
+            labels.collect::<String>()
+        );
         println!("approved by {}", claims.approved_by.join(" and "));
         Ok(ExitCode::SUCCESS)
     }

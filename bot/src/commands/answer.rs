@@ -205,8 +205,8 @@ async fn ask(
         Submitted::Refused(Refusal::Policy { reason })
             if reason == NEEDS_WHY && caller.place.is_some() && !has_file =>
         {
-            let buttons = vec![send_instead(text.into(), true)];
-            Ok(Reply::wrong(Card { text: Some(reason), buttons, ..Card::titled(Tone::Bad, "Not allowed") }))
+            let (text, buttons) = (format!("`{canonical}`"), vec![send_instead(text.into(), true)]);
+            Ok(Reply::wrong(Card { text: Some(text), buttons, ..Card::titled(Tone::Bad, "Needs a reason") }))
         }
         Submitted::Refused(refusal) => Ok(Reply::Refused(refusal)),
     }

@@ -14,7 +14,7 @@ use crate::{
     config::Prices,
 };
 use actions::{
-    metric::{amount, digits},
+    metric::{Sample, amount, digits},
     objects::WORKLOADS,
     policy::{Access, Scope},
 };
@@ -38,15 +38,26 @@ const KINDS: [&str; 9] = [
 const MOST: usize = 50;
 const SAVINGS: usize = 3;
 
-/// Values for each `cluster/namespace/pod`: used cores, forecast cores, used bytes, forecast bytes.
-type Usage = HashMap<String, [Option<f64>; 4]>;
+/// The measured usage of a pod, in cores and bytes.
+#[derive(Clone, Copy, Debug, Default)]
+struct Usage {
+    /// The average of the last week.
+    used: [Option<f64>; 2],
+    /// A forecast of what the pod needs.
+    needed: [Option<f64>; 2],
+}
 
-/// The resources and monthly costs of a group of workloads.
+/// The resources, in cores and bytes, and the monthly costs of a group of workloads.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Sum {
+    pods: usize,
     requested: [f64; 2],
-    used: [f64; 2],
+    /// `None` if no pod has data.
+    used: [Option<f64>; 2],
+    /// A pod without a forecast counts as needing its requests.
     needed: [f64; 2],
+    /// Whether any pod has a forecast.
+    has_forecast: bool,
     gpus: f64,
     disks: f64,
     cost: f64,
@@ -86,7 +97,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     }
     let users = app.ledger.claim_users(&clusters).await?;
     let mut needs: BTreeSet<Access> = objects.iter().map(access).collect();
-    let (mut usage, mut asked) = (Usage::new(), Vec::new());
+    let (mut usage, mut asked) = (HashMap::new(), Vec::new());
     for cluster in &clusters {
         let scope = Scope::of(namespace);
         let access = Access { query: "top".into(), cluster: cluster.clone(), scope };
@@ -99,11 +110,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     }
     for answer in join_all(asked).await {
         match answer {
-            Ok(samples) => {
-                for (pod, index, value) in samples {
-                    usage.entry(pod).or_default()[index] = Some(value);
-                }
-            }
+            Ok(pods) => usage.extend(pods),
             Err(why) => notes.push(why),
         }
     }
@@ -126,22 +133,29 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     Ok(Reply::said(Card { guard, ..costs.card(by, &index, &notes) }))
 }
 
-/// Measures the pods of a cluster. Returns the pod, the index in [`Usage`], and the value.
-async fn measure(app: &App, name: &str, now: Timestamp) -> Result<Vec<(String, usize, f64)>, String> {
+/// Measures the pods of a cluster. The keys are `cluster/namespace/pod`.
+async fn measure(app: &App, name: &str, now: Timestamp) -> Result<HashMap<String, Usage>, String> {
     let cluster = app.clusters.get(name).map_err(|error| error.to_string())?;
     let prometheus = cluster.prometheus().map_err(|error| error.to_string())?;
-    let queries = [Resource::Cpu, Resource::Memory].map(|resource| prometheus.each_pod(resource));
-    let mut all = Vec::new();
-    for (index, query) in queries.iter().flatten().enumerate() {
-        for sample in prometheus.instant(query, now).await.map_err(|error| error.to_string())?.data {
-            if let (Some(namespace), Some(pod)) = (sample.labels.get("namespace"), sample.labels.get("pod"))
-                && sample.value.is_finite()
-            {
-                all.push((format!("{name}/{namespace}/{pod}"), index, sample.value));
-            }
+    let each_pod = async |query: &str| {
+        let samples = prometheus.instant(query, now).await.map_err(|error| error.to_string())?.data;
+        let value = |sample: Sample| {
+            let pod = format!("{name}/{}/{}", sample.labels.get("namespace")?, sample.labels.get("pod")?);
+            sample.value.is_finite().then_some((pod, sample.value))
+        };
+        Ok::<_, String>(samples.into_iter().filter_map(value).collect::<Vec<_>>())
+    };
+    let mut pods: HashMap<String, Usage> = HashMap::new();
+    for (index, resource) in [Resource::Cpu, Resource::Memory].into_iter().enumerate() {
+        let [used, needed] = prometheus.each_pod(resource);
+        for (pod, value) in each_pod(&used).await? {
+            pods.entry(pod).or_default().used[index] = Some(value);
+        }
+        for (pod, value) in each_pod(&needed).await? {
+            pods.entry(pod).or_default().needed[index] = Some(value);
         }
     }
-    Ok(all)
+    Ok(pods)
 }
 
 fn is_running(object: &KnownObject) -> bool {
@@ -167,7 +181,8 @@ struct Costs<'a> {
     disks: Vec<Volume<'a>>,
     /// The nodes for which `pods` contains all pods.
     nodes: Vec<&'a KnownObject>,
-    usage: Usage,
+    /// The measured usage of each `cluster/namespace/pod`.
+    usage: HashMap<String, Usage>,
     prices: &'a Prices,
     now: Timestamp,
 }
@@ -182,19 +197,24 @@ impl Costs<'_> {
             let sum = sums.entry(group(pod, namespace, pod.owner.as_deref().unwrap_or(&own))).or_default();
             let requests = &pod.details.requests;
             let requested = ["cpu", "memory"].map(|name| amount_of(requests, name));
-            let known = self.usage.get(&format!("{}/{namespace}/{}", pod.cluster, pod.name));
-            // Ignore the usage of a new pod, which may not have had its usual load yet.
+            let usage = self.usage.get(&format!("{}/{namespace}/{}", pod.cluster, pod.name));
+            let Usage { used, needed } = usage.copied().unwrap_or_default();
+            // A new pod has no forecast, because it may not have had its usual load yet.
             let is_new =
                 self.now.duration_since(pod.created_at) < SignedDuration::try_from(LEAST).unwrap_or_default();
-            let known = known.filter(|_| !is_new).copied().unwrap_or_default();
             let mut unneeded = [0.0; 2];
             for index in [0, 1] {
-                let [used, needed] = [0, 1].map(|kind| known[2 * index + kind].unwrap_or(requested[index]));
+                if let Some(used) = used[index] {
+                    *sum.used[index].get_or_insert(0.0) += used;
+                }
+                let forecast = needed[index].filter(|_| !is_new);
+                let needed = forecast.unwrap_or(requested[index]);
+                sum.has_forecast |= forecast.is_some();
                 sum.requested[index] += requested[index];
-                sum.used[index] += used;
                 sum.needed[index] += needed;
                 unneeded[index] = (requested[index] - needed).max(0.0);
             }
+            sum.pods += 1;
             sum.gpus += gpus(requests);
             sum.cost += self.prices.compute(requested[0], requested[1], gpus(requests));
             sum.unneeded += self.prices.compute(unneeded[0], unneeded[1], 0.0);
@@ -296,19 +316,23 @@ impl Costs<'_> {
         let total = |part: fn(&Sum) -> f64| self.prices.words(sums.iter().map(|(_, sum)| part(sum)).sum());
         let both =
             |[cores, memory]: [f64; 2]| format!("{}, {}", amount("cpu", cores), amount("memory", memory));
+        let knows_savings = |sum: &Sum| sum.has_forecast || sum.idle_disks > 0.0;
         let row = |(name, sum): &(String, Sum)| {
+            let unknown = || if sum.pods > 0 { "no data yet" } else { "-" }.to_string();
+            let used = sum.used[0].zip(sum.used[1]).map(|(cores, memory)| both([cores, memory]));
+            let not_needed = || self.prices.words(sum.unneeded + sum.idle_disks);
             vec![
                 name.clone(),
+                self.prices.words(sum.cost),
+                if knows_savings(sum) { not_needed() } else { unknown() },
                 both(sum.requested),
-                both(sum.used),
-                both(sum.needed),
+                used.unwrap_or_else(unknown),
+                if sum.has_forecast { both(sum.needed) } else { unknown() },
                 digits(sum.gpus),
                 amount("memory", sum.disks),
-                self.prices.words(sum.cost),
-                self.prices.words(sum.unneeded + sum.idle_disks),
             ]
         };
-        let header = [by, "requested", "used", "forecast", "GPUs", "disks", "per month", "not needed"];
+        let header = [by, "per month", "not needed", "requested", "used", "forecast", "GPUs", "disks"];
         let savings: Vec<Saving> = self.savings().into_iter().take(SAVINGS).collect();
         let field = |one: &Saving| {
             (format!("Save {}", self.prices.words(one.cost)), format!("{}: `{}`", one.what, one.command))
@@ -316,11 +340,15 @@ impl Costs<'_> {
         let button = |(at, one): (usize, &Saving)| {
             Button::command(&format!("save-{at}"), &one.label, one.command.clone())
         };
+        let text = match sums.iter().any(|(_, sum)| knows_savings(sum)) {
+            true => {
+                let not_needed = total(|sum| sum.unneeded + sum.idle_disks);
+                format!("{not_needed} of it is for requests and disks that nobody needs.")
+            }
+            false => "Petrel can say how much of it nobody needs when it has usage data of a day.".into(),
+        };
         Card {
-            text: Some(format!(
-                "{} of it is for requests and disks that nobody needs.",
-                total(|sum| sum.unneeded + sum.idle_disks)
-            )),
+            text: Some(text),
             fields: savings.iter().map(field).collect(),
             buttons: savings.iter().enumerate().map(button).collect(),
             table: Table::new(&header, sums.iter().take(MOST).map(row), []),
@@ -356,8 +384,9 @@ mod tests {
 
     fn card(by: &str, objects: &[KnownObject], prices: &Prices) -> Card {
         let usage = [("web-1", [0.75, GIB]), ("web-2", [3.0, GIB]), ("new-1", [0.0, 0.0])];
-        let usage = usage
-            .map(|(pod, [cpu, memory])| (format!("prod-eu/shop/{pod}"), [0.5, cpu, GIB, memory].map(Some)));
+        let usage = usage.map(|(pod, needed)| {
+            (format!("prod-eu/shop/{pod}"), Usage { used: [Some(0.5), Some(GIB)], needed: needed.map(Some) })
+        });
         let costs = Costs {
             pods: objects.iter().filter(|one| is_running(one)).collect(),
             disks: volumes(objects, &[], prices),
@@ -404,13 +433,13 @@ mod tests {
             rows[0],
             [
                 "prod-eu/shop",
+                "69 USD",
+                "53 USD",
                 "5 cores, 4 GiB",
-                "2 cores, 2 GiB",
+                "1.5 cores, 3 GiB",
                 "4.75 cores, 2 GiB",
                 "1",
-                "50 GiB",
-                "69 USD",
-                "53 USD"
+                "50 GiB"
             ]
         );
         let fields: Vec<String> =
@@ -428,6 +457,20 @@ mod tests {
             ["volumes --orphaned -c prod-eu", "node-remove node/n2 -c prod-eu", "nodes list -c prod-eu"];
         assert_eq!(lines, sent);
         let teams = card("team", &objects, &prices).table.unwrap().rows;
-        assert!(teams.iter().any(|row| row[0] == "payments" && row[7] == "3.25 USD"), "{teams:?}");
+        assert!(teams.iter().any(|row| row[0] == "payments" && row[2] == "3.25 USD"), "{teams:?}");
+    }
+
+    #[test]
+    fn a_workload_without_a_forecast_has_no_savings_yet() {
+        let mut new = pod("new-1", "Deployment/new", "n1", json!({"cpu": 1.0, "memory": GIB}));
+        new.created_at = "2026-05-01T11:00:00Z".parse().unwrap();
+        let unmeasured = pod("other-1", "Deployment/other", "n1", json!({"cpu": 1.0}));
+        let shown = card("workload", &[new, unmeasured], &Prices::default());
+        let rows = shown.table.unwrap().rows;
+        let cells = |name: &str| rows.iter().find(|row| row[0].ends_with(name)).unwrap()[2..6].to_vec();
+        let none = "no data yet";
+        assert_eq!(cells("/new"), [none, "1 core, 1 GiB", "0.5 cores, 1 GiB", none]);
+        assert_eq!(cells("/other"), [none, "1 core, 0 KiB", none, none]);
+        assert!(!shown.text.unwrap().contains("0.00"));
     }
 }

@@ -7,7 +7,7 @@ use super::grammar::{
 };
 use super::names::kinds;
 use crate::app::App;
-use crate::cards::{Button, Card};
+use crate::cards::Card;
 use actions::cluster::{self, by_word};
 use actions::policy::Who;
 use jiff::Timestamp;
@@ -108,21 +108,31 @@ async fn about(
     found.iter().filter_map(moved).collect()
 }
 
-/// Adds commands to a card, as text and as buttons. Returns `None` if there are no commands.
+/// Adds commands to a card, and a button for each. Returns `None` if there are no commands.
 fn with_lines(card: &Card, mut lines: Vec<String>) -> Option<Card> {
     lines.truncate(MOST);
     let hint = match lines.as_slice() {
         [] => return None,
         [line] => format!("Did you mean `{line}`?"),
-        several => format!("Did you mean one of these?\n`{}`", several.join("`\n`")),
+        several => {
+            let list = (1..).zip(several).map(|(number, line)| format!("\n{number}. `{line}`"));
+            format!("Did you mean one of these?{}", list.collect::<String>())
+        }
     };
+    let is_one = lines.len() == 1;
     let text = Some(card.text.as_ref().map_or(hint.clone(), |text| format!("{text}\n{hint}")));
-    let button = |(at, line): (usize, String)| match at {
-        0 => send_instead(line, false),
+    let button = |(number, line): (u32, String)| {
+        let mut button = send_instead(line, false);
+        if !is_one {
+            button.label = format!("Send {number}");
+        }
         // Slack requires a unique id for each button.
-        at => Button { id: format!("send-{at}"), ..send_instead(line, false) },
+        if number > 1 {
+            button.id = format!("send-{number}");
+        }
+        button
     };
-    Some(Card { text, buttons: lines.into_iter().enumerate().map(button).collect(), ..card.clone() })
+    Some(Card { text, buttons: (1..).zip(lines).map(button).collect(), ..card.clone() })
 }
 
 /// Corrects the first wrong name in a complete command with cluster and namespace.
@@ -170,6 +180,23 @@ fn corrected(line: &str, names: &Names) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cards::Tone;
+
+    #[test]
+    fn a_card_names_each_suggestion_once() {
+        let card = Card::titled(Tone::Bad, "'checkout' is in two clusters");
+        let suggest = |clusters: &[&str]| {
+            let lines = clusters.iter().map(|cluster| format!("describe deploy/checkout -c {cluster}"));
+            with_lines(&card, lines.collect()).unwrap()
+        };
+        let labels = |card: &Card| card.buttons.iter().map(|one| one.label.clone()).collect::<Vec<_>>();
+        let (one, two) = (suggest(&["eu"]), suggest(&["eu", "us"]));
+        assert_eq!(one.text.as_deref(), Some("Did you mean `describe deploy/checkout -c eu`?"));
+        assert_eq!(labels(&one), ["Send"]);
+        assert!(two.text.as_deref().unwrap().ends_with("\n2. `describe deploy/checkout -c us`"));
+        assert_eq!(labels(&two), ["Send 1", "Send 2"]);
+        assert_eq!(two.buttons[1].line.as_deref(), Some("describe deploy/checkout -c us"));
+    }
 
     #[test]
     fn the_first_wrong_name_is_corrected() {

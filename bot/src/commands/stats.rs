@@ -4,7 +4,7 @@ use super::grammar::OwnLine;
 use super::reply::{Answer, Caller, Reply};
 use crate::access::guard::Guard;
 use crate::app::App;
-use crate::cards::{Card, Table, Tone};
+use crate::cards::{Card, Table, Tone, draw};
 use jiff::SignedDuration;
 use ledger::{Refusal, RuleFigures};
 
@@ -27,7 +27,8 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
 
 /// Returns a table with one row per rule, or `None` if no rule did anything.
 pub fn by_rule(rules: Vec<RuleFigures>) -> Option<Table> {
-    let seconds = |value: Option<f64>| value.map_or("-".to_string(), |value| format!("{value:.0} s"));
+    let seconds =
+        |value: Option<f64>| value.map_or("-".to_string(), |value| draw::length(value.round() as i64));
     let row = |rule: RuleFigures| {
         let counts = [rule.begun, rule.healed, rule.ineffective, rule.rolled_back, rule.not_done];
         let times = [rule.propose_s, rule.approve_s, rule.act_s, rule.recover_s];
@@ -47,4 +48,30 @@ pub fn by_rule(rules: Vec<RuleFigures>) -> Option<Table> {
         "until healed",
     ];
     Table::new(&header, rules.into_iter().map(row), [])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_is_never_negative() {
+        // The clocks of Petrel and of the database can differ.
+        let times = [Some(-0.2), Some(3.6), Some(600.0), None];
+        let [propose_s, approve_s, act_s, recover_s] = times;
+        let (begun, healed, ineffective, rolled_back, not_done) = (1, 1, 0, 0, 0);
+        let rule = RuleFigures {
+            rule: "back".into(),
+            begun,
+            healed,
+            ineffective,
+            rolled_back,
+            not_done,
+            propose_s,
+            approve_s,
+            act_s,
+            recover_s,
+        };
+        assert_eq!(by_rule(vec![rule]).unwrap().rows[0][6..], ["0 s", "4 s", "10 min", "-"]);
+    }
 }

@@ -100,13 +100,14 @@ pub async fn work(app: App) {
         });
         for inbound in claimed {
             tracing::info!(inbox.id = %inbound.id, attempts = inbound.token, "took over an unhandled event");
-            let (task, event) = (app.clone(), inbound.clone());
-            // Use a separate task, because a panic must not end this worker.
-            match tokio::spawn(async move { rescue(&task, &event).await }).await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => put_back(&app, &inbound, &error).await,
-                Err(_) => tracing::error!(inbox.id = %inbound.id, "handling an event panicked"),
-            }
+            let app = app.clone();
+            // Do not wait for the task. A slow cluster must not delay the other events until their
+            // claims expire.
+            tokio::spawn(async move {
+                if let Err(error) = rescue(&app, &inbound).await {
+                    put_back(&app, &inbound, &error).await;
+                }
+            });
         }
     }
 }

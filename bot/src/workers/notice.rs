@@ -70,8 +70,14 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
             let card = draw::json(&question);
             let key = format!("question:{}:{}", due.request, asked.as_deref().unwrap_or_default());
             places = app.config.hearing(Notice::Approvals, cluster).chain(&request.ask.place).collect();
+            let shown = app.ledger.shown_in(request.id.0).await?;
             for place in places {
-                app.ledger.say(&format!("{key}:{place}"), place, None, &card).await?;
+                // The request's own card has the buttons. Announce the question where it is not new.
+                if shown.contains(&(place.clone(), None)) {
+                    app.ledger.say(&format!("{key}:{place}"), place, None, &card).await?;
+                } else {
+                    app.ledger.show(request.id, place).await?;
+                }
             }
             tell_approvers(app, &view, &key, &question).await?;
             tell_requester(app, request, &key, question).await?;
@@ -126,6 +132,11 @@ async fn is_awaited(app: &App, view: &RequestView) -> Result<bool, LedgerError> 
     let request = &view.request;
     // Requests of healing rules need no message, because the incident gets one.
     if request.ask.actor.kind() == "alert" {
+        return Ok(false);
+    }
+    // A drill that has caused its fault gets a report.
+    let has_report = matches!(request.state, RequestState::Succeeded | RequestState::RolledBack);
+    if request.ask.action == "drill" && has_report {
         return Ok(false);
     }
     let has_started = view.run.as_ref().is_some_and(|run| run.started_at.is_some());

@@ -212,8 +212,10 @@ async fn failed(app: &App, delivery: &Delivery, undelivered: Undelivered) -> Res
         tracing::debug!(card.id = %card, %place, ?after, "a card waits for the rate limit");
         return app.ledger.postponed(delivery, after.unwrap_or(POLL)).await;
     }
-    let is_news = delivery.key.as_deref().is_some_and(|key| key.starts_with(NEWS));
-    if kind == Kind::Closed || kind == Kind::Blocked && is_news {
+    let key = delivery.key.as_deref().unwrap_or_default();
+    // "Still looking" must not arrive after the answer that it announces.
+    let is_wait = key.ends_with(":wait");
+    if kind == Kind::Closed || kind == Kind::Blocked && key.starts_with(NEWS) || is_wait {
         tracing::info!(card.id = %card, %place, why, "cannot deliver a message to this room");
         tell_requester(app, delivery).await?;
         return app.ledger.undelivered(delivery, &why, Duration::ZERO, Duration::ZERO).await.map(drop);
@@ -223,6 +225,7 @@ async fn failed(app: &App, delivery: &Delivery, undelivered: Undelivered) -> Res
     let given_up = match kind {
         Kind::Gone => app.ledger.deleted(delivery, &why).await?,
         Kind::Blocked => {
+            tell_requester(app, delivery).await?;
             let wait = after.unwrap_or_else(|| long_back_off(attempts));
             app.ledger.undelivered(delivery, &why, wait, PATIENCE_NEVER).await?
         }
@@ -237,15 +240,16 @@ async fn failed(app: &App, delivery: &Delivery, undelivered: Undelivered) -> Res
     Ok(())
 }
 
-/// Sends a message to the requester directly if the room of the request cannot receive it. This
-/// happens if somebody types `/petrel` in a channel or conversation without the app.
+/// Sends a message about a request to the requester directly if the room of the request cannot
+/// receive it. This happens if somebody types `/petrel` in a channel or conversation without the
+/// app. A second call does nothing.
 async fn tell_requester(app: &App, delivery: &Delivery) -> Result<(), LedgerError> {
     let (Some(key), CardSubject::Said(card), None) = (&delivery.key, &delivery.subject, &delivery.only_for)
     else {
         return Ok(());
     };
-    let about = key.strip_prefix(NEWS).and_then(|key| key.split(':').next()?.parse().ok());
-    let Some(id) = about else { return Ok(()) };
+    let about = |prefix| key.strip_prefix(prefix)?.split(':').next()?.parse().ok();
+    let Some(id) = [NEWS, "question:", "unknown:"].into_iter().find_map(about) else { return Ok(()) };
     let view = app.ledger.view(id).await?;
     if let Some(ask) =
         view.map(|view| view.request.ask).filter(|ask| ask.place.as_ref() == Some(&delivery.place))

@@ -141,7 +141,7 @@ async fn look_at(
     let Some(seen) = watched.watch.look(&cluster, &app.config.watch, now).await? else {
         let is_restored = watched.asked.is_some_and(|asked| asked.is_last);
         let why =
-            if is_restored { "the original floor is restored" } else { "somebody changed the autoscaler" };
+            if is_restored { "the original minimum is restored" } else { "somebody changed the autoscaler" };
         record(app, request, "watch.ended", json!({ "why": why }), now).await?;
         *state = State::Over;
         return Ok(());

@@ -68,7 +68,8 @@ async fn every_page_has_news_about_own_requests_until_the_room_is_read() {
     let view = console.app.ledger.view(request.id).await.unwrap().unwrap();
     let line = draw::json(&draw::result(&view, &BTreeMap::new()));
     console.app.ledger.say("result", &Place("console:ops".into()), None, &line).await.unwrap();
-    let has_news = async |browser: &Browser| browser.get("/help").await.text.contains("<strong>News:");
+    let has_news =
+        async |browser: &Browser| browser.get("/help").await.text.contains("<strong>Denied by bob:");
     eventually("news for ann", async || has_news(&ann).await).await;
     assert!(!has_news(&bob).await);
     ann.get("/rooms/ops").await;
@@ -125,6 +126,7 @@ async fn the_page_of_an_incident_updates_itself() {
     let page = ann.get(&format!("/incidents/{id}")).await.text;
     assert!(page.contains(&format!("data-events=\"/events?incident={id}\"")), "{page}");
     let bob_sees = console.sign_in("bob").await.get(&format!("/incidents/{id}")).await.text;
+    assert!(bob_sees.contains("<strong>Look at:</strong> cart (Sick)"), "{bob_sees}");
     for button in ["take", "silence"] {
         let button = format!("data-button=\"{button}\"");
         assert!(

@@ -112,6 +112,22 @@ impl Slack {
         self.lock().direct(user)
     }
 
+    /// Adds a direct conversation between two people, in which Petrel is not. Returns its id.
+    pub fn add_conversation(&self, people: [&str; 2]) -> String {
+        let mut state = self.lock();
+        let channel = Channel {
+            id: format!("D0{:07}", state.next()),
+            name: String::new(),
+            kind: Kind::Private,
+            members: people.map(String::from).into(),
+            archived: false,
+            messages: Default::default(),
+        };
+        let id = channel.id.clone();
+        state.channels.insert(id.clone(), channel);
+        id
+    }
+
     /// Types `/petrel text` in a channel.
     pub async fn command(&self, user: &str, channel: &str, text: &str) -> Outcome {
         let payload = {

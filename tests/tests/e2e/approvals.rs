@@ -13,12 +13,14 @@ async fn a_pipeline_continues_when_people_approve() {
     let audit = "[audit]\ncheckpoint_dir = \"checkpoints\"\nsigning_key_file = \"audit.key\"\n";
     let mut env = env.with_more_config(audit.to_string()).expect("a configuration");
     env.start().await.expect("a replica");
-    let shown = ["--title", "Deploy web 1.4", "--details", "commit 3f2a"];
-    let place = ["--cluster", "test", "--namespace", &env.cluster.namespace, "--url", &env.replicas[0].base];
+    let namespace = env.cluster.namespace.as_str();
+    let place = ["-c", "test", "-n", namespace, "--label", "environment=dev"];
+    let shown = [&["--title", "Deploy web 1.4", "--details", "commit 3f2a"][..], &place].concat();
+    let url = ["--url", &env.replicas[0].base];
 
     let gate = async |verdict: &str| {
         let mut gate = Command::new(program("petrel"));
-        gate.arg("approve-gate").args(shown).args(place).env("PETREL_TOKEN", token("ann"));
+        gate.arg("approve-gate").args(&shown).args(url).env("PETREL_TOKEN", token("ann"));
         let waiting = gate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("petrel");
         let filter = RequestFilter { action: Some("external".into()), limit: 9, ..RequestFilter::default() };
         let open = wait::until("the request", || async {
@@ -46,6 +48,15 @@ async fn a_pipeline_continues_when_people_approve() {
     let (_, key) = approval(&["key", "--config", &env.config().display().to_string()]).await;
     let verify = ["verify", &proof.display().to_string(), "--key", &key];
     assert_eq!(approval(&[&verify[..], &shown].concat()).await, (true, "approved by bob".into()));
-    let (valid, why) = approval(&[&verify[..], &["--title", "Deploy web 1.5"]].concat()).await;
-    assert!(!valid && why.contains("people approved something else"), "{why}");
+    for (place, details) in [
+        (&place[..], "commit 4a1b"),
+        (&["-c", "prod", "-n", namespace, "--label", "environment=dev"], "commit 3f2a"),
+        (&["-c", "test", "-n", "other", "--label", "environment=dev"], "commit 3f2a"),
+        (&["-c", "test", "-n", namespace, "--label", "environment=live"], "commit 3f2a"),
+        (&["-c", "test", "-n", namespace], "commit 3f2a"),
+    ] {
+        let other = [&verify[..], &["--title", "Deploy web 1.4", "--details", details], place].concat();
+        let (valid, why) = approval(&other).await;
+        assert!(!valid && why.contains("people approved something else"), "{place:?}: {why}");
+    }
 }

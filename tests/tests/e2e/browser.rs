@@ -172,11 +172,17 @@ async fn one_person_requests_another_approves_and_both_see_the_result() {
     ann.sign_in(base, "ann").await;
     bob.sign_in(base, "bob").await;
 
+    let record = "const real = Element.prototype.animate; Element.prototype.animate = \
+        function (change, time) { window.blocked = change.pointerEvents; return real.call(this, change, time); }";
+    bob.client.execute(record, Vec::new()).await.expect("a script");
     ann.type_line(&format!("scale deploy/checkout 3 -n {} --why \"the sale\"", env.cluster.namespace)).await;
     let request = ann.newest_request().await;
     ann.status_says(&request, "needs 1 approval").await;
-    // The page in Bob's browser updates itself.
+    // The page in Bob's browser updates itself. It ignores clicks for a moment, because its buttons
+    // have moved.
     assert_eq!(bob.newest_request().await, request);
+    let blocked = bob.client.execute("return window.blocked", Vec::new()).await.expect("a script");
+    assert_eq!(blocked, json!(["none", "none"]));
     // The menu updates itself too, and still marks the current page.
     bob.find("#menu[data-count='1'] nav a[aria-current=page]").await;
     bob.picture("room-waiting-phone-dark.png").await;
@@ -209,6 +215,19 @@ async fn one_person_requests_another_approves_and_both_see_the_result() {
     ann.picture("room-done.png").await;
     let replicas = env.cluster.get("apps/v1", "Deployment", "checkout").await["spec"]["replicas"].clone();
     assert_eq!(replicas, 3);
+
+    // A phone shows the beginning of a long answer, and the menu's entry of the current page.
+    bob.type_line(&format!("describe deploy/checkout -n {}", env.cluster.namespace)).await;
+    let begins = "const title = [...document.querySelectorAll('#messages h2')].pop(); \
+        return title.textContent.startsWith('Deployment checkout') && title.getBoundingClientRect().top > 0";
+    wait::until("the beginning of the answer", || async {
+        bob.client.execute(begins, Vec::new()).await.ok()?.as_bool()?.then_some(())
+    })
+    .await;
+    bob.picture("answer-phone-dark.png").await;
+    bob.client.goto(&format!("{base}/audit")).await.expect("a page");
+    let scrolled = "return document.querySelector('#menu nav').scrollLeft > 100";
+    assert_eq!(bob.client.execute(scrolled, Vec::new()).await.expect("a script"), true);
 
     for page in ["requests", "clusters", "audit", "help", &format!("requests/{request}")] {
         ann.client.goto(&format!("{base}/{page}")).await.expect("a page");
@@ -260,8 +279,8 @@ async fn people_find_a_workload_and_every_page_is_accessible() {
     ann.find("#state").await;
     ann.is_accessible("the page of the workload").await;
     ann.picture("workload.png").await;
-    let pages = "incidents requests clusters clusters/test calendar releases inspections/test drills rules policy \
-        audit help search?q=check";
+    let pages = "incidents requests clusters clusters/test calendar releases inspections/test drills rules \
+        policy audit help search?q=check";
     for page in pages.split(' ').chain(["", &format!("requests/{request}")]) {
         ann.client.goto(&format!("{base}/{page}")).await.expect("a page");
         ann.find("main h1").await;
@@ -305,7 +324,21 @@ async fn a_manifest_is_written_with_the_keyboard() {
     let Some(ann) = Browser::start(1280, 900, false).await else { return };
     let env = Environment::with(1).await.expect("an environment");
     let base = &env.replicas[0].base;
+    for name in ["web-one", "web-two"] {
+        env.cluster.deployment(name, 1).await.expect("a deployment");
+    }
     ann.sign_in(base, "ann").await;
+    // Tab completes only what both names have in common.
+    let line = ann.find("#line").await;
+    wait::until("two completions", || async {
+        line.clear().await.ok()?;
+        line.send_keys("restart deploy/we").await.ok()?;
+        ann.client.wait().for_element(Locator::Css("#options li:nth-child(2)")).await.ok()
+    })
+    .await;
+    line.send_keys(&char::from(Key::Tab).to_string()).await.expect("typing");
+    assert_eq!(line.prop("value").await.expect("a property").as_deref(), Some("restart deploy/web-"));
+
     ann.client.goto(&format!("{base}/commands/apply?cluster=test")).await.expect("a page");
     let editor = ann.find("#manifests").await;
     let begin = ["apiVersion: apps/v1", "kind: Deployment", "spec:", "repl"];
@@ -320,6 +353,13 @@ async fn a_manifest_is_written_with_the_keyboard() {
     editor.send_keys("  replicas: 2").await.expect("typing");
     let text = editor.prop("value").await.expect("a property").unwrap_or_default();
     assert_eq!(text, "apiVersion: apps/v1\nkind: Deployment\nspec:\n  replicas: 2");
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(file.path(), format!("{text}\n  paused: true")).expect("text");
+    ann.find("[data-upload]").await.send_keys(&file.path().display().to_string()).await.expect("an upload");
+    wait::until("the text of the file", || async {
+        editor.prop("value").await.ok()??.ends_with("paused: true").then_some(())
+    })
+    .await;
     wait::until("no mistakes", || async {
         let left = ann.client.find_all(Locator::Css("[data-problems] button")).await.ok()?;
         left.is_empty().then_some(())
@@ -377,5 +417,18 @@ async fn hostile_text_is_shown_as_text() {
         "the page contains the markup"
     );
     assert_ne!(browser.client.title().await.expect("a title"), "owned");
+
+    // The end of a long command is visible without scrolling.
+    let (namespace, harmless) = (&env.cluster.namespace, "x".repeat(900));
+    let file = format!(
+        "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: a}}, data: {{a: \"{harmless}; reboot\"}}}}"
+    );
+    let line = format!("apply {namespace} -c test --why cleanup\n{file}");
+    let request = env.api("ann").request_for(&line).await;
+    browser.client.goto(&format!("{}/requests/{request}", env.replicas[0].base)).await.expect("a page");
+    browser.find("pre.diff").await;
+    let fits = "const diff = document.querySelector('pre.diff'); \
+        return diff.clientWidth > 0 && diff.scrollWidth <= diff.clientWidth";
+    assert_eq!(browser.client.execute(fits, Vec::new()).await.expect("a script"), true);
     browser.close().await;
 }

@@ -94,6 +94,11 @@ async fn in_a_channel_without_petrel_the_card_goes_to_the_person_who_asked() {
     says(&closed, "/invite @petrel").await;
     slack.command(&ann, &closed, "whoami").await;
     says(&closed, "You are ann").await;
+    let bob = slack::account("bob");
+    let talk = slack.add_conversation([&ann, &bob]);
+    slack.command(&ann, &talk, &format!("get deploy{}", env.at())).await;
+    says(&talk, "checkout").await;
+    assert!(slack.seen_by(&bob, &talk).is_empty(), "bob has not asked, so he does not see the answer");
 }
 
 #[tokio::test]
@@ -177,7 +182,8 @@ async fn a_late_acknowledgement_and_a_lost_answer_cause_no_second_message() {
 #[tokio::test]
 async fn after_a_lost_answer_the_right_message_is_found_among_equal_ones() {
     let mut platforms = Platforms { discord: Some(Inward::Connection), ..Platforms::default() };
-    // In this test, Discord does not recognise repeated messages.
+    // In this test, Discord does not recognise repeated messages, and Petrel cannot read the channel
+    // at first.
     platforms.discord_rules.nonce = Duration::ZERO;
     let env = environment(platforms).await;
     let (discord, ops) = (env.discord(), discord::channel_id("ops"));
@@ -187,6 +193,7 @@ async fn after_a_lost_answer_the_right_message_is_found_among_equal_ones() {
     for (index, trouble) in troubles.into_iter().enumerate() {
         if let Some(trouble) = trouble {
             discord.faults().plan("POST /channels", trouble);
+            discord.faults().plan("GET /channels", Trouble::Status(503));
         }
         env.ledger.say(&index.to_string(), &place, None, &card).await.expect("a card");
         wait::until("the message", || async {

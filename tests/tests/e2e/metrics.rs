@@ -73,7 +73,7 @@ async fn a_forecast_in_chat_has_its_numbers_its_reasons_and_its_picture() {
     assert!((1.5..1.7).contains(&peak), "the peak is a third above the mean of 1.2 cores: {}", said.text);
     let noon = said.text.split_once(" around ").expect("a time").1;
     assert!(["11:", "12:"].contains(&&noon[11..14]), "at noon: {}", said.text);
-    for words in ["every day", "MASE", "seasonal naive", "% in the 95 % one", "0.02 cores", "limits"] {
+    for words in ["every day", "MASE", "the past repeated", "% in the 95 % one", "0.02 cores", "limits"] {
         assert!(said.text.contains(words), "{words}: {}", said.text);
     }
     let picture = said.html.split_once("/pictures/").expect("a picture").1;

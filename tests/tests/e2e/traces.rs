@@ -8,8 +8,8 @@ use tests::interface::{Interface, ViaSlack};
 use tests::wait;
 
 /// The names of the spans in the trace of a scaling, in their order.
-const STORY: &str = "scale, answer, parse, submit, plan, decide, store, vote, wait for approval, wait for a worker, \
-    run, step, verify";
+const STORY: &str = "scale, answer, parse, submit, plan, decide, store, vote, wait for approval, \
+    wait for a worker, run, step, verify";
 
 /// Returns whether all spans have arrived, and each one except the first has its parent.
 fn is_complete(trace: &[Span]) -> bool {

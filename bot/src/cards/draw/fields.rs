@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 /// Length in bytes from which a diff gets a warning, because chats show only a part of it.
 const LONG_DIFF: usize = 3_000;
 
-/// Impact and warnings come first, because they decide whether somebody approves.
+/// The fields in [`POINTS`] come first, because they decide whether somebody approves.
 pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     let (request, run) = (&view.request, view.run.as_ref());
     let (ask, plan, blast) = (&request.ask, &request.plan, &request.plan.blast);
@@ -20,6 +20,23 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
         let lines = plan.diff.lines().count();
         all.push((POINTS[1], format!("Long diff: read all {lines} lines on the request's page")));
     }
+    let temporary = temporary(view);
+    let waits_until = run.and_then(|run| run.waits_until).filter(|_| temporary.is_none());
+    let starts = match request.state {
+        RequestState::Awaiting | RequestState::Planned => ask.not_before,
+        // A freeze can last longer than the approval. Then the request never starts.
+        RequestState::Approved => {
+            waits_until.filter(|at| request.expires_at.is_none_or(|expires| expires > *at))
+        }
+        _ => None,
+    };
+    all.extend(starts.map(|at| ("Starts", time(at))));
+    all.extend(ask.why.clone().map(|why| ("Why", why)));
+    let requester = match &ask.with_person {
+        Some(why) if ask.actor.kind() == "agent" => format!("{}, {why}", ask.person),
+        _ => ask.person.to_string(),
+    };
+    all.push(("Requested by", requester));
     all.extend(image_change(plan).map(|_| ("Change", upper(&plan.summary))));
     if !blast.budgets.is_empty() {
         all.push(("Disruption budgets", blast.budgets.join(", ")));
@@ -27,29 +44,15 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     // Skip the number of objects if the impact already names it.
     let facts = blast.facts.iter().filter(|(_, value)| *value != impact);
     all.extend(facts.map(|(label, value)| (label.as_str(), value.clone())));
-    let requester = match &ask.with_person {
-        Some(why) if ask.actor.kind() == "agent" => format!("{}, {why}", ask.person),
-        _ => ask.person.to_string(),
-    };
-    let temporary = temporary(view);
-    let waits_until = run.and_then(|run| run.waits_until).filter(|_| temporary.is_none());
     let (label, at) = match request.state {
         RequestState::Awaiting => ("Expires", request.expires_at),
-        // Show "Starts" only after "Expires", because a freeze can outlast the approval of a
-        // planned start.
-        RequestState::Approved => {
-            ("Starts", waits_until.filter(|at| request.expires_at.is_none_or(|end| end > *at)))
-        }
         RequestState::Running if view.asks().is_some() => ("Decide by", waits_until),
         RequestState::Running => ("Waits at most until", waits_until),
         RequestState::Verifying => ("Checked until", run.and_then(|run| run.verify_until)),
         _ => ("", None),
     };
-    let is_planned = matches!(request.state, RequestState::Awaiting | RequestState::Planned);
     let others = [
-        ("Why", ask.why.clone()),
         ("Ticket", ask.ticket.clone()),
-        ("Requested by", Some(requester)),
         ("Namespace", plan.target.namespace.clone()),
         ("Votes", votes(view)),
         ("Progress", progress(view)),
@@ -59,7 +62,6 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
             view.pull_request.as_ref().map(|one| format!("{} ({})", one.url, one.state.as_str())),
         ),
         (label, at.map(time)),
-        ("Starts", ask.not_before.filter(|_| is_planned).map(time)),
     ];
     all.extend(others.into_iter().filter_map(|(label, value)| Some((label, value?))));
     all.into_iter().map(|(label, value)| (label.to_string(), value)).collect()

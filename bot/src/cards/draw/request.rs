@@ -103,6 +103,8 @@ pub fn alarm(view: &RequestView, labels: &BTreeMap<String, String>, now: Timesta
 pub fn question(view: &RequestView, labels: &BTreeMap<String, String>, now: Timestamp) -> Card {
     let mut card = alarm(view, labels, now);
     card.title = format!("Needs a decision: {}", view.request.plan.summary);
+    // This card never changes, so its button opens the page with the possible answers.
+    card.buttons = vec![Button { link: card.link.clone(), ..Button::new("details", "Decide", "primary") }];
     card
 }
 

@@ -149,7 +149,7 @@ fn question_text(asked: &RunQuestion) -> String {
             )
         }
         Asks::Approval { quorum, .. } if quorum.groups.is_empty() => {
-            "The next steps need an approval.".into()
+            "The requester, or anybody else who may make this change, must approve the next steps.".into()
         }
         Asks::Approval { quorum, .. } => {
             let nobody = Tally::Waiting { have: 0, need: quorum.votes };

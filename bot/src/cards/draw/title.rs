@@ -3,21 +3,15 @@
 use super::upper;
 use ledger::{MaskedPlan, Request};
 
-/// Returns the change of versions, such as `checkout 3.0.7 → 3.1.0`, or the plan's summary.
+/// Returns the change of versions, such as `Update checkout 3.0.7 → 3.1.0`, or the plan's summary.
 pub fn title(request: &Request) -> String {
     let plan = &request.plan;
-    let goes_back = request.ask.action == "rollback";
     let what = match image_change(plan) {
-        // Without "roll back", the title would look like a new release.
-        Some(change) if goes_back => format!("roll back {change}"),
-        Some(change) => change,
+        Some(change) if request.ask.action == "rollback" => format!("roll back {change}"),
+        Some(change) => format!("update {change}"),
         None => plan.summary.clone(),
     };
-    match request.ask.break_glass {
-        true => format!("Break-glass: {what}"),
-        false if goes_back || what == plan.summary => upper(&what),
-        false => what,
-    }
+    if request.ask.break_glass { format!("Break-glass: {what}") } else { upper(&what) }
 }
 
 /// Returns the change of versions if the plan replaces one image, or `None` for other plans.

@@ -11,8 +11,6 @@ use std::{collections::BTreeMap, ops::RangeInclusive};
 pub struct Field {
     /// The field's name in URLs, such as `replicas` in `/commands/scale?replicas=6`.
     pub name: String,
-    /// The field's name in the help of the command, such as `KIND/NAME` or `--keep`.
-    pub label: String,
     pub help: String,
     pub takes: Takes,
     pub is_required: bool,
@@ -60,11 +58,8 @@ pub fn fields(command: &str) -> Option<Vec<Field>> {
             Some(Kind::Count(range)) => Takes::Number(range.clone()),
             _ => Takes::Text,
         };
-        let names = arg.get_value_names().into_iter().flatten();
-        let label = arg.get_long().map(|long| format!("--{long}"));
         fields.push(Field {
             name: arg.get_id().to_string(),
-            label: label.unwrap_or_else(|| names.map(|name| name.as_str()).collect::<Vec<_>>().join(" ")),
             help: arg.get_help().map(ToString::to_string).unwrap_or_default(),
             takes,
             is_required: arg.is_required_set(),
@@ -73,9 +68,9 @@ pub fn fields(command: &str) -> Option<Vec<Field>> {
         });
     }
     if let Some(file) = entry.file() {
-        let (name, label, help) = (file.field(), "File".to_string(), file.help.to_string());
+        let (name, help) = (file.field(), file.help.to_string());
         let (default, before) = (String::new(), String::new());
-        let file = Field { name, label, help, takes: Takes::File, is_required: true, default, before };
+        let file = Field { name, help, takes: Takes::File, is_required: true, default, before };
         fields.insert(positionals, file);
     }
     Some(fields)
@@ -208,7 +203,7 @@ mod tests {
         assert_eq!(field("scale", "dry_run").takes, Takes::Switch);
         assert!(matches!(field("drill", "fault").takes, Takes::Choice(faults) if faults.len() > 3));
         let target = field("drill", "target");
-        assert!(target.is_required && target.label == "KIND/NAME" && target.before == " x");
+        assert!(target.is_required && target.before == " x");
         assert_eq!(fields("break-glass"), None);
     }
 }

@@ -81,6 +81,7 @@ pub fn translate(words: &[Word]) -> Option<Vec<String>> {
             (&["on-call"], texts.len())
         }
         ("who" | "how" | "where" | "when", _) => (&["help"], texts.len()),
+        (kind, _) if by_word(kind).is_some() && !is_command(kind) => (&["get"], 0),
         _ => (&[], 0),
     };
     drop(texts.splice(..count, name.iter().map(ToString::to_string)));

@@ -125,8 +125,8 @@ fn with_word(words: &[Word], at: usize, text: String) -> Box<[String]> {
 }
 
 pub fn send_instead(line: String, wants_reason: bool) -> Button {
-    let label = if wants_reason { "Send with a reason".into() } else { format!("Send `{line}`") };
-    Button { wants_reason, ..Button::command("send", &label, line) }
+    let label = if wants_reason { "Send with a reason" } else { "Send" };
+    Button { wants_reason, ..Button::command("send", label, line) }
 }
 
 fn card(title: String, text: String, code: String) -> Card {

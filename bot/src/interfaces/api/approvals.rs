@@ -189,6 +189,7 @@ fn is_approved(view: &RequestView) -> bool {
 fn claims(view: &RequestView) -> Claims {
     let (request, parameters) = (&view.request, &view.request.plan.parameters);
     let text = |name: &str| parameters[name].as_str().unwrap_or_default().to_string();
+    let labels = parameters["labels"].as_object().into_iter().flatten();
     let approvals = view.votes.iter().filter(|vote| vote.verdict == Verdict::Approve);
     Claims {
         sub: request.id.to_string(),
@@ -198,6 +199,7 @@ fn claims(view: &RequestView) -> Claims {
         title: text("title"),
         cluster: request.plan.target.cluster.clone(),
         namespace: request.plan.target.name.clone(),
+        labels: labels.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.into()))).collect(),
         approved_by: approvals.map(|vote| vote.person.to_string()).collect(),
     }
 }

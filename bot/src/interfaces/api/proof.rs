@@ -6,6 +6,7 @@ use ed25519_dalek::{Signature, Signer, SigningKey, VerifyingKey};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 
 /// The header for an Ed25519 signature (RFC 8037).
 const HEADER: &str = r#"{"alg":"EdDSA","typ":"JWT"}"#;
@@ -24,6 +25,9 @@ pub struct Claims {
     pub digest: String,
     pub cluster: String,
     pub namespace: String,
+    /// The labels, by which policy can choose the approvers.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
     pub approved_by: Vec<String>,
 }
 
@@ -70,6 +74,7 @@ mod tests {
             digest: digest("Deploy web 1.4", ""),
             cluster: "prod-eu".into(),
             namespace: "shop".into(),
+            labels: BTreeMap::from([("environment".into(), "live".into())]),
             approved_by: vec!["bob".into()],
         };
         let proof = sign(&claims, &key);

@@ -14,10 +14,11 @@ struct Asset {
     path: String,
 }
 
-static ASSETS: LazyLock<[Asset; 4]> = LazyLock::new(|| {
+static ASSETS: LazyLock<[Asset; 5]> = LazyLock::new(|| {
     [
         ("console.css", "text/css; charset=utf-8", include_str!("console.css")),
         ("console.js", "text/javascript; charset=utf-8", include_str!("console.js")),
+        ("forms.js", "text/javascript; charset=utf-8", include_str!("forms.js")),
         ("passkey.js", "text/javascript; charset=utf-8", include_str!("passkey.js")),
         ("petrel.svg", "image/svg+xml", include_str!("petrel.svg")),
     ]

@@ -1,14 +1,18 @@
 //! Shows a command as a form. Other pages link to filled forms, such as
 //! `/commands/restart?target=deploy/checkout&namespace=shop&cluster=prod-eu`.
 
-use super::{draw::command::Form, form::Signed, problem::Problem, room, rooms, viewer::Viewer};
+use super::draw::command::{DRY_RUN, Form};
+use super::{form::Signed, problem::Problem, room, rooms, viewer::Viewer};
 use crate::app::App;
 use crate::cards::{Card, Tone};
 use crate::commands::{completion, grammar, line};
 use crate::config::Room;
+use actions::objects::{WORKLOADS, parse_target};
+use actions::policy::Who;
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Response};
 use jiff::Timestamp;
+use ledger::{InventoryFilter, KnownObject, LedgerError};
 use maud::Markup;
 use std::collections::BTreeMap;
 
@@ -28,7 +32,7 @@ pub(super) async fn page(
     Path(name): Path<String>,
     Query(values): Query<Values>,
 ) -> Result<Markup, Problem> {
-    draw(&app, &viewer, &name, values, None).await
+    draw(&app, &viewer, &name, values, None, None).await
 }
 
 /// Handles `POST /commands/{name}`, which sends the command to the room.
@@ -40,15 +44,23 @@ pub(super) async fn send(
     let text = grammar::line(&name, &values).ok_or(NONE)?;
     let given = |name: &str| values.get(name).map(String::as_str).unwrap_or_default();
     let place = rooms::place(&app, &viewer, given(ROOM))?;
-    let clusters = app.clusters_for(&viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), Timestamp::now());
+    let clusters = app.clusters_for(&who, now);
     if let Err(wrong) = grammar::parse(&text, &line::context(&app, Some(&place), &clusters)) {
-        return Ok(draw(&app, &viewer, &name, values, Some(&*wrong)).await?.into_response());
+        return Ok(draw(&app, &viewer, &name, values, Some(&*wrong), None).await?.into_response());
     }
-    let (_, whisper) = room::send(&app, &viewer, &place, given(KEY), &text).await?;
-    // If a command with a file has a mistake, show the form again, so that the file is not lost.
-    if let Some(wrong) = whisper.as_ref().filter(|card| card.tone == Tone::Bad && grammar::takes_file(&name))
-    {
-        return Ok(draw(&app, &viewer, &name, values, Some(wrong)).await?.into_response());
+    let (_, request, whisper) = room::send(&app, &viewer, &place, given(KEY), &text).await?;
+    let is_dry_run = values.contains_key(DRY_RUN);
+    let keeps_form = is_dry_run || grammar::takes_file(&name);
+    let wrong = whisper.as_ref().filter(|card| card.tone == Tone::Bad && keeps_form);
+    let plan = match request.filter(|_| is_dry_run) {
+        Some(id) => app.view_for(&who, id, now).await?,
+        None => None,
+    };
+    // Show the form again after a dry run or a mistake, so that a typed file is not lost.
+    if wrong.is_some() || plan.is_some() {
+        let plan = plan.map(|view| rooms::request_card(&app, &viewer, &view, now));
+        return Ok(draw(&app, &viewer, &name, values, wrong, plan).await?.into_response());
     }
     room::answered(&app, &viewer, place.room(), whisper).await
 }
@@ -59,6 +71,7 @@ async fn draw(
     name: &str,
     mut values: Values,
     wrong: Option<&Card>,
+    plan: Option<Card>,
 ) -> Result<Markup, Problem> {
     let fields = grammar::fields(name).ok_or(NONE)?;
     let takes = |room: &&Room| room.takes(name);
@@ -86,6 +99,7 @@ async fn draw(
         }
     }
     let names = completion::names(app, &who, &begun, &context, now).await;
+    let workload = workload(app, &who, &values, now).await?;
     let fields = fields.into_iter().map(|field| {
         let typed = format!("{begun}{} ", field.before);
         let words = grammar::complete(&typed, typed.len(), &context, &names);
@@ -98,7 +112,34 @@ async fn draw(
         fields: fields.collect(),
         rooms: rooms.iter().map(|room| room.name()).collect(),
         room: room.name(),
+        workload,
         wrong,
+        plan,
     }
     .draw())
+}
+
+/// Returns the workload that the form names, if there is one.
+async fn workload(
+    app: &App,
+    who: &Who,
+    values: &Values,
+    now: Timestamp,
+) -> Result<Vec<KnownObject>, LedgerError> {
+    let target = values.get("target").and_then(|target| parse_target(target).ok());
+    let target = target.filter(|target| WORKLOADS.contains(&target.kind.as_str()));
+    let (Some(target), Some(cluster), Some(namespace)) =
+        (target, values.get("cluster"), values.get("namespace"))
+    else {
+        return Ok(Vec::new());
+    };
+    let filter = InventoryFilter {
+        clusters: vec![cluster.clone()],
+        kinds: vec![target.kind],
+        namespace: Some(namespace.clone()),
+        name: Some(target.name),
+        limit: 1,
+        ..InventoryFilter::default()
+    };
+    app.objects_for(who, filter, now).await
 }

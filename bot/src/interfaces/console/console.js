@@ -185,17 +185,23 @@
       shown.onclick = () => { window.focus(); location.href = need.href; };
     } catch { /* Some phones allow notifications only to installed apps. */ }
   };
+  // On phones, the menu is one line that scrolls. Begin at the current page.
+  const current = find("#menu nav [aria-current]");
+  if (current) current.parentElement.scrollLeft = current.offsetLeft - 60;
   const showMenu = (fresh) => {
     const old = find("#menu");
     const focused = old.contains(document.activeElement) && document.activeElement.getAttribute("href");
     const here = find("nav [aria-current]", old)?.getAttribute("href");
+    const scrolled = find("nav", old).scrollLeft;
     for (const link of all("nav a", fresh)) {
       if (link.getAttribute("href") !== here) continue;
       link.setAttribute("aria-current", "page");
       link.classList.remove("new");
       link.querySelector(".hush")?.remove();
     }
+    localise(fresh);
     old.replaceWith(fresh);
+    find("nav", fresh).scrollLeft = scrolled;
     if (focused) find(`a[href="${CSS.escape(focused)}"]`, fresh)?.focus();
     offerNotifications();
     const count = Number(fresh.dataset.count);
@@ -209,8 +215,19 @@
   // --- Live updates.
   const source = find("[data-events]");
   const messages = find("#messages");
+  const buttons = (root) => all(".button", root).map((button) => button.textContent).join();
+  // Appends a message. If it is longer than the screen, shows its beginning.
+  const append = (fresh) => {
+    const stream = find(".stream"), isAtEnd = stream.scrollTop > -5;
+    const show = () => { if (isAtEnd && fresh.offsetHeight > stream.clientHeight) fresh.scrollIntoView(); };
+    messages.append(fresh);
+    show();
+    find(".picture", fresh)?.addEventListener("load", show);
+  };
   const upsert = (fresh) => {
     const old = document.getElementById(fresh.id);
+    // Ignore clicks for a moment if another button can now be where the reader is about to click.
+    if (!old || buttons(old) !== buttons(fresh)) source?.animate({ pointerEvents: ["none", "none"] }, 700);
     if (old) return replace(old, fresh);
     if (!messages || !fresh.dataset.message) return;
     const id = Number(fresh.dataset.message);
@@ -225,7 +242,7 @@
     const pending = all("[data-pending]", messages);
     const mine = pending.find((other) => find("[data-line]", other).textContent === line);
     if (mine) return mine.replaceWith(fresh);
-    if (pending.length) pending[0].before(fresh); else messages.append(fresh);
+    if (pending.length) pending[0].before(fresh); else append(fresh);
   };
   if (find("#menu")) {
     let stream = null, seen = source?.dataset.since, timer = 0;
@@ -315,8 +332,9 @@
   }
 
   // --- A list of completions for a text field. The arrow keys select one, Tab and Enter insert it,
-  // and Escape closes the list. `ask` returns the completions, and `take` inserts one.
-  const offer = (field, list, ask, take) => {
+  // and Escape closes the list. `ask` returns the completions, and `take` inserts one. Without a
+  // selection, Tab inserts the first one, or calls `extend` with all.
+  const offer = (field, list, ask, take, extend) => {
     let found = [], chosen = -1, asked = 0, wait = 0;
     const expand = (is) => { if (field.hasAttribute("aria-expanded")) field.setAttribute("aria-expanded", String(is)); };
     const close = () => {
@@ -373,7 +391,8 @@
         if (down) choose(chosen === last ? 0 : chosen + 1);
         else choose(chosen <= 0 ? last : chosen - 1);
       } else if (event.key === "Tab" && !event.shiftKey) {
-        pick(Math.max(chosen, 0));
+        if (extend && chosen < 0 && found.length > 1) extend(found);
+        else pick(Math.max(chosen, 0));
       } else if (event.key === "Enter" && chosen >= 0) {
         pick(chosen);
       } else if (event.key === "Escape") {
@@ -387,66 +406,7 @@
     field.addEventListener("blur", close);
     return { close, suggest, key };
   };
-
-  // --- Completion in forms for commands. The page already contains the words for the first cluster
-  // and namespace.
-  const form = find("form[data-command]");
-  const value = (name) => form.elements.namedItem(name)?.value || "";
-  const suggestWords = async ({ target: field }) => {
-    if (!field.list) return;
-    const place = ["cluster", "namespace"].filter(value).map((name) => ` --${name} ${value(name)}`).join("");
-    const text = `${form.dataset.command}${place}${field.dataset.before} ${field.value}`;
-    const query = new URLSearchParams({ room: value("form_room"), text });
-    const answer = await fetch(`/complete?${query}`, { headers: { Accept: "application/json" } }).catch(() => null);
-    if (answer?.ok) field.list.replaceChildren(...(await answer.json()).map((option) => new Option("", option.word)));
-  };
-  for (const type of ["focusin", "input"]) form?.addEventListener(type, suggestWords);
-
-  // --- The editor for manifests. The server completes the fields of each kind.
-  const editor = find("textarea[data-manifest]");
-  if (editor) {
-    const problems = find("[data-problems]"), list = find("#choices");
-    let told = "";
-    const before = () => editor.value.slice(0, editor.selectionStart);
-    const word = () => before().match(/\S*$/)[0];
-    // Use `execCommand`, so that the reader can undo the insertion.
-    const type = (text) => document.execCommand("insertText", false, text);
-    const ask = async (wanted) => {
-      const body = new URLSearchParams({
-        csrf: value("csrf"), room: value("form_room"), cluster: value("cluster"),
-        before: before(), after: editor.value.slice(editor.selectionStart),
-      });
-      const answer = await fetch("/manifests", { method: "POST", body }).catch(() => null);
-      if (!answer?.ok) return [];
-      const found = await answer.json();
-      if (found.problems !== told) problems.replaceChildren(parse(told = found.problems));
-      const lines = before().split("\n"), height = parseFloat(getComputedStyle(editor).lineHeight);
-      list.style.top = `${(lines.length + .5) * height - editor.scrollTop}px`;
-      list.style.left = `min(${lines.at(-1).length - word().length}ch, 50%)`;
-      return wanted || document.activeElement === editor && /\w$/.test(word()) ? found.choices : [];
-    };
-    const choices = offer(editor, list, ask, (choice) => {
-      editor.setSelectionRange(editor.selectionStart - word().length, editor.selectionStart);
-      type(choice.text);
-    });
-    editor.addEventListener("input", () => choices.suggest());
-    form.addEventListener("change", (event) => event.target !== editor && choices.suggest());
-    editor.addEventListener("keydown", (event) => {
-      if (event.isComposing || choices.key(event) || event.key !== "Enter") return;
-      event.preventDefault();
-      const line = before().split("\n").pop();
-      const indentation = line.match(/^(?: |- )*/)[0].replaceAll("-", " ");
-      type(`\n${indentation}${/:\s*$/.test(line) ? "  " : ""}`);
-    });
-    problems.addEventListener("click", (event) => {
-      if (!event.target.dataset.line) return;
-      const lines = editor.value.split("\n"), line = event.target.dataset.line - 1;
-      const start = lines.slice(0, line).join("\n").length + (line ? 1 : 0);
-      editor.focus();
-      editor.setSelectionRange(start, start + (lines[line] || "").length);
-    });
-    choices.suggest();
-  }
+  window.petrel = { find, offer, parse }; // For forms.js.
 
   // --- The command line.
   const composer = find("form[data-composer]");
@@ -505,11 +465,18 @@
     const answer = await fetch(`/complete?${query}`, { headers: { Accept: "application/json" } }).catch(() => null);
     return answer?.ok && (await answer.json()).filter((option) => option.line.trimEnd() !== input.value.trimEnd());
   };
-  const options = offer(input, find("#options"), complete, ({ line }) => {
+  const insert = ({ line }) => {
     input.value = line + rest();
     input.setSelectionRange(line.length, line.length);
     options.suggest();
-  });
+  };
+  // Inserts only what all completions have in common, so that Tab never chooses a cluster.
+  const extend = (found) => {
+    let { line } = found[0];
+    while (!found.every((other) => other.line.startsWith(line))) line = line.slice(0, -1);
+    if (line.length > input.selectionStart) insert({ line });
+  };
+  const options = offer(input, find("#options"), complete, insert, extend);
   input.addEventListener("input", () => { past = lines.length; if (input.value.trim()) options.suggest(); else options.close(); });
   input.addEventListener("keydown", (event) => {
     if (event.isComposing || options.key(event)) return;

@@ -7,7 +7,7 @@ use crate::{
     config::Room,
 };
 use actions::policy::Who;
-use heal::incident::Incident;
+use heal::incident::{Group, Incident};
 use jiff::Timestamp;
 use ledger::{Actor, LedgerError, Request, RoomMessage};
 use std::collections::BTreeSet;
@@ -30,8 +30,8 @@ pub struct Menu {
 pub struct Need {
     /// The path of the page, which also identifies the entry in browser notifications.
     pub link: String,
-    /// What to do, such as `Approve`.
-    pub verb: &'static str,
+    /// What to do, such as `Approve`, or what happened, such as `Denied by bob`.
+    pub verb: String,
     pub what: String,
     pub cluster: String,
 }
@@ -62,9 +62,9 @@ impl Menu {
 }
 
 impl Need {
-    fn request(verb: &'static str, request: &Request) -> Need {
+    fn request(verb: &str, request: &Request) -> Need {
         let (what, cluster) = (draw::title(request), request.plan.target.cluster.clone());
-        Need { link: format!("/requests/{}", request.id), verb, what, cluster }
+        Need { link: format!("/requests/{}", request.id), verb: verb.into(), what, cluster }
     }
 
     /// Returns an entry for the result of the person's own request, or for a new approval that it
@@ -73,20 +73,27 @@ impl Need {
     fn news(message: &RoomMessage, who: &Who) -> Option<Need> {
         let card: Card = serde_json::from_value(message.card.clone()?).ok()?;
         let is_own = card.guard.asker.as_ref() == Some(&who.person);
+        // The menu has little space, so begin with the result, and leave out the approvers.
+        let (what, result) = card.title.rsplit_once(": ")?;
+        let result = result.split(", ").next().unwrap_or_default();
         (is_own && card.is_line() && card.request.is_none()).then(|| Need {
             link: format!("{}#m{}", address::room(message.place.room()), message.id),
-            verb: "News",
-            what: card.title,
+            verb: draw::upper(result),
+            what: what.into(),
             cluster: card.cluster.map(|cluster| cluster.name).unwrap_or_default(),
         })
     }
 
     fn incident(incident: &Incident) -> Need {
         let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
+        let subject = match &incident.group {
+            Group::Workload { workload, .. } => workload.name.clone(),
+            group => group.place(),
+        };
         Need {
             link: format!("/incidents/{}", incident.id),
-            verb: "Look at",
-            what: format!("{} at {}", names.join(", "), incident.group.place()),
+            verb: "Look at".into(),
+            what: format!("{subject} ({})", names.join(", ")),
             cluster: incident.group.cluster().unwrap_or_default().to_string(),
         }
     }

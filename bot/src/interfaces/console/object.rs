@@ -49,7 +49,12 @@ pub(super) async fn page(
     let mut objectives = app.objectives_for(&who, now).await;
     objectives.retain(|one| one.objective.target == target);
     let is_measured = MEASURED.contains(&target.kind.as_str()) && found.prometheus().is_ok();
-    let (usual, more) = links(&app, &viewer, &target);
+    let (usual, mut more) = links(&app, &viewer, &target);
+    // Runbooks for machines need the inventory of Kubespray, which is a ConfigMap with this key.
+    let text = state.as_ref().ok().and_then(|state| state.code.as_deref()).unwrap_or_default();
+    if target.kind == "ConfigMap" && !text.contains("hosts.yaml") {
+        more.retain(|link| !["node-add", "node-reset"].contains(&link.label.as_str()));
+    }
     Ok(Object {
         viewer: &viewer,
         target: &target,

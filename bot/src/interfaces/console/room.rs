@@ -96,7 +96,11 @@ async fn draw_room(
     let (clusters, _) = app.clusters_for(&viewer.who(), since);
     let config = app.config.room(&place);
     let default = config.and_then(|room| room.cluster.as_ref());
-    let hears = |cluster: &String| config.is_some_and(|room| room.hears(Notice::Incidents, cluster));
+    let heals = !app.healer.rules.current().all().is_empty();
+    let is_drilled = |name: &&String| {
+        config.is_some_and(|room| room.takes("drill") && room.hears(Notice::Incidents, name))
+            && app.clusters.get(name).is_ok_and(|cluster| !cluster.is_production())
+    };
     let clicks = Clicks { csrf: viewer.csrf.clone(), room: room.to_string(), from: "room" };
     Ok(Room {
         viewer,
@@ -104,7 +108,7 @@ async fn draw_room(
         cluster: default.filter(|name| clusters.contains(name)).map(String::as_str),
         namespace: config.and_then(|room| room.namespace.as_deref()),
         clusters: &clusters,
-        heals: !app.healer.rules.current().all().is_empty() && clusters.iter().any(hears),
+        drilled: clusters.iter().filter(|_| heals).find(is_drilled).map(String::as_str),
         reader: Reader { actor: &viewer.actor, clicks, notice: told.notice.as_ref() },
         older,
         messages: &messages,
@@ -189,7 +193,7 @@ pub(super) async fn say(
             false => answered(&app, &viewer, &form.room, None).await,
         };
     }
-    let (line, whisper) = send(&app, &viewer, &place, &form.key, text).await?;
+    let (line, _, whisper) = send(&app, &viewer, &place, &form.key, text).await?;
     if !wants_json(&headers) {
         return answered(&app, &viewer, &form.room, whisper).await;
     }
@@ -201,14 +205,15 @@ pub(super) async fn say(
     Ok(Json(json!({ "line": line, "whisper": whisper })).into_response())
 }
 
-/// Sends a command to a room. Returns the message with the command, and the private answer.
+/// Sends a command to a room. Returns the message with the command, the id of the request that the
+/// command can create, and the private answer. There is no id if the same form was sent before.
 pub(super) async fn send(
     app: &App,
     viewer: &Viewer,
     place: &Place,
     sent: &str,
     text: &str,
-) -> Result<(i64, Option<Card>), Problem> {
+) -> Result<(i64, Option<RequestId>, Option<Card>), Problem> {
     let key = key(viewer, sent)?;
     if grammar::attached(text).0.chars().count() > LINE {
         return Err(Problem::Bad(format!("A command can have at most {LINE} characters.")));
@@ -220,7 +225,8 @@ pub(super) async fn send(
     let guard = json!(line::guard(app, place, text));
     let shown = people::without_code(text);
     let line = app.ledger.room_line(&key, place, &viewer.actor, shown, &guard, now).await?;
-    Ok((line, handle(app, inbound).await?))
+    let request = inbound.as_ref().map(|inbound| RequestId(inbound.id.0));
+    Ok((line, request, handle(app, inbound).await?))
 }
 
 /// Returns the room's page after a command, for browsers without JavaScript.

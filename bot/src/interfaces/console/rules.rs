@@ -15,7 +15,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Markup {
     // Restrict this page, because rules contain names of clusters and workloads.
     let may_read = app.may_read_everything(&viewer.who(), Timestamp::now());
     page(
-        "Rules",
+        "Rules and runbooks",
         Here::Rules,
         &viewer,
         html! {

@@ -163,7 +163,7 @@ async fn commands(api: &Api, guilds: &[String], invite: &str, found: &mut Vec<Ch
     for scope in scopes {
         let what = scope.map_or("discord commands".into(), |guild| format!("discord commands in {guild}"));
         match api.commands(scope).await {
-            Ok(there) if command::is_same(&there, &command::definition()) => {
+            Ok(there) if command::is_same(&there, &command::definition(scope)) => {
                 found.push(Checked::good(&what, "/petrel is registered".into()))
             }
             Ok(_) => found.push(Checked::warning(

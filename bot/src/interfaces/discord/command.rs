@@ -11,11 +11,13 @@ use super::options::{ARGUMENTS, CLUSTER, COMMAND, NAMESPACE, Options, TARGET, WH
 use super::rest::Failed;
 use crate::commands::grammar;
 use serde_json::{Value, json};
-use serenity::all::{CommandOptionType, CommandType};
+use serenity::all::{CommandOptionType, CommandType, InstallationContext, InteractionContext};
 use serenity::builder::{CreateCommand, CreateCommandOption};
 
 const NAME: &str = "petrel";
-pub fn definition() -> Value {
+
+/// Returns the definition for a guild, or the global one.
+pub fn definition(guild: Option<&str>) -> Value {
     let option = |name: &str, description: &str| {
         CreateCommandOption::new(CommandOptionType::String, name, description)
     };
@@ -33,10 +35,17 @@ pub fn definition() -> Value {
         option(CLUSTER, "The cluster, if the channel has no default").set_autocomplete(true).max_length(100),
         option(WHY, "The reason, for approvers and the audit log").max_length(500),
     ];
-    let command = CreateCommand::new(NAME)
+    let mut command = CreateCommand::new(NAME)
         .kind(CommandType::ChatInput)
         .description("Ask for a change, look at a cluster, or decide on a request")
         .set_options(options);
+    if guild.is_none() {
+        // Otherwise people could install Petrel for themselves. Everybody in their private
+        // conversations would then see its answers.
+        command = command
+            .add_integration_type(InstallationContext::Guild)
+            .contexts(vec![InteractionContext::Guild, InteractionContext::BotDm]);
+    }
     json!([strip_defaults(json!(command))])
 }
 
@@ -69,13 +78,13 @@ pub fn line(options: &Options) -> String {
 /// Registers `/petrel` wherever its definition differs. Returns whether anything has changed.
 /// Several replicas can do this at the same time.
 pub async fn register(api: &Api, guilds: &[String]) -> Result<bool, Failed> {
-    let wanted = definition();
     let mut changed = false;
     let scopes: Vec<Option<&str>> = match guilds {
         [] => vec![None],
         guilds => guilds.iter().map(|guild| Some(guild.as_str())).collect(),
     };
     for scope in scopes {
+        let wanted = definition(scope);
         match api.commands(scope).await {
             Ok(registered) if is_same(&registered, &wanted) => continue,
             Err(failed) if !(failed.is_status(404) || failed.is_status(405)) => return Err(failed),
@@ -166,7 +175,7 @@ mod tests {
 
     #[test]
     fn the_definition_is_within_discords_limits() {
-        let definition = definition();
+        let definition = definition(Some("1"));
         let command = &definition[0];
         let options = command["options"].as_array().unwrap();
         let fits = |value: &Value| {
@@ -185,8 +194,16 @@ mod tests {
     }
 
     #[test]
+    fn nobody_can_use_the_command_in_a_conversation_with_other_people() {
+        let global = definition(None);
+        let found = (&global[0]["integration_types"], &global[0]["contexts"]);
+        assert_eq!(found, (&json!([0]), &json!([0, 1])), "for servers and the bot's direct messages only");
+        assert!(!is_same(definition(Some("1")).as_array().unwrap(), &global), "an older version is replaced");
+    }
+
+    #[test]
     fn fields_that_discord_adds_do_not_count_as_a_difference() {
-        let wanted = definition();
+        let wanted = definition(None);
         let mut there = wanted.as_array().unwrap().clone();
         there[0]["id"] = "1".into();
         there[0]["version"] = "2".into();

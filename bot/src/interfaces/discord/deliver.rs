@@ -25,7 +25,7 @@ use crate::{
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{CardSubject, Delivery, Place};
+use ledger::{CardSubject, Delivery, LedgerError, Place};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::{borrow::Cow, time::Duration};
@@ -39,6 +39,9 @@ const FIRST_DELAY: Duration = Duration::from_secs(60);
 const LONGEST_DELAY: Duration = Duration::from_secs(3_600);
 /// Discord's error code `Unknown Message`: somebody has deleted the message.
 const UNKNOWN_MESSAGE: u64 = 10_008;
+/// Discord's error code `Cannot edit a message authored by another user`: the message belongs to a
+/// bot that this one has replaced.
+const FOREIGN_MESSAGE: u64 = 50_005;
 /// Discord's error code `Cannot send messages to this user`.
 const NO_DIRECT_MESSAGES: u64 = 50_007;
 
@@ -190,7 +193,7 @@ impl Discord {
         let delivery = sending.delivery;
         let nonce = nonce(delivery, "");
         let may_be_there = self.attempts.may_be_there(delivery);
-        if may_be_there && let Some(id) = self.find(sending, &nonce).await {
+        if may_be_there && let Some(id) = self.find(sending, &nonce).await? {
             return self.api.edit(&sending.channel, &id, &sending.message).await;
         }
         self.attempts.begin(delivery);
@@ -209,14 +212,14 @@ impl Discord {
     }
 
     /// Searches the channel for the message of an earlier attempt, by its nonce, its request or its
-    /// text.
-    async fn find(&self, sending: &Sending<'_>, nonce: &str) -> Option<String> {
+    /// text. Finds nothing if the bot may not read the channel.
+    async fn find(&self, sending: &Sending<'_>, nonce: &str) -> Result<Option<String>, Failed> {
         let recent = match self.api.recent(&sending.channel).await {
-            Ok(recent) => recent,
-            Err(error) => {
-                tracing::debug!(%error, "cannot search for an earlier message");
-                return None;
+            Err(failed @ Failed::Refused { status: ..500, .. }) => {
+                tracing::debug!(%failed, "cannot search for an earlier message");
+                return Ok(None);
             }
+            recent => recent?,
         };
         let has_button = |message: &Value| {
             let wanted = match sending.delivery.subject {
@@ -243,16 +246,14 @@ impl Discord {
         });
         for id in candidates.filter_map(|message| message["id"].as_str()) {
             // Skip messages of other cards, which can have the same text.
-            match self.app.ledger.is_anothers(sending.delivery, id).await {
-                Ok(false) => return Some(id.to_string()),
-                Ok(true) => {}
-                Err(error) => {
-                    tracing::debug!(%error, "cannot find out which card an earlier message shows");
-                    return None;
-                }
+            let is_anothers = self.app.ledger.is_anothers(sending.delivery, id).await;
+            let unknown =
+                |error: LedgerError| Failed::Lost { what: "find a message", why: error.to_string() };
+            if !is_anothers.map_err(unknown)? {
+                return Ok(Some(id.to_string()));
             }
         }
-        None
+        Ok(None)
     }
 
     /// Sends an answer that only one person may see.
@@ -360,11 +361,16 @@ fn undelivered(failed: &Failed, attempts: u32) -> Undelivered {
     let delay = FIRST_DELAY.saturating_mul(1 << attempts.min(6)).min(LONGEST_DELAY);
     match failed {
         Failed::Limited(wait) => Undelivered::paced(*wait),
-        Failed::Token(wait) => Undelivered { after: Some(*wait), ..Undelivered::blocked(failed) },
+        // Keep the cards for a day, because somebody has to replace the bot's token.
+        Failed::Token(wait) => Undelivered { after: Some(*wait), ..Undelivered::later(failed) },
+        Failed::Refused { status: 401, webhook: false, .. } => {
+            Undelivered { after: Some(delay), ..Undelivered::later(failed) }
+        }
         Failed::Refused { status: 401, .. } => {
             Undelivered { after: Some(delay), ..Undelivered::blocked(failed) }
         }
         Failed::Refused { code: NO_DIRECT_MESSAGES, .. } => Undelivered::closed(failed),
+        Failed::Refused { code: FOREIGN_MESSAGE, .. } => Undelivered::gone(failed),
         Failed::Refused { status: 403, .. } => {
             let advice =
                 "give the bot View Channel, Send Messages, Embed Links and Read Message History there";
@@ -382,7 +388,7 @@ fn undelivered(failed: &Failed, attempts: u32) -> Undelivered {
 }
 
 /// Returns a card with the complete corrected command, if there is one. Everybody can click its
-/// button, which shows only a part of the command.
+/// button, which does not show the command.
 fn short_correction(card: &Card) -> Option<Card> {
     let line = card.buttons.iter().find(|button| button.id == "send")?.line.clone()?;
     let code = Some(Code { language: "text".into(), text: line });
@@ -394,6 +400,7 @@ mod tests {
     use super::*;
     use crate::cards::Tone;
     use crate::commands::grammar::send_instead;
+    use crate::interfaces::platform::Kind;
     use ledger::CardId;
 
     fn delivery(place: &str) -> Delivery {
@@ -448,6 +455,19 @@ mod tests {
         assert!(undelivered(&refused, 0).why.contains("Send Messages"));
         let lost = Failed::Lost { what: "post a message", why: "reset".into() };
         assert_eq!(undelivered(&lost, 0).after, None, "the outbox chooses the delay");
+    }
+
+    #[test]
+    fn a_new_token_or_another_bot_delivers_the_cards_of_the_old_one() {
+        let refused = |status, code| {
+            let (what, message) = ("edit a message", String::new());
+            Failed::Refused { what, status, code, webhook: false, message }
+        };
+        for failed in [refused(401, 0), Failed::Token(FIRST_DELAY)] {
+            let undelivered = undelivered(&failed, 0);
+            assert_eq!((undelivered.kind, undelivered.after), (Kind::Later, Some(FIRST_DELAY)));
+        }
+        assert_eq!(undelivered(&refused(403, FOREIGN_MESSAGE), 0).kind, Kind::Gone);
     }
 
     #[test]

@@ -153,7 +153,10 @@ impl Slack {
         // Petrel cannot edit such an answer.
         let changes = !matches!(delivery.subject, ledger::CardSubject::Said(_));
         if let Some(url) = reply.url.as_deref().filter(|_| !changes) {
-            match self.send_message(delivery, message, Via::ResponseUrl { url, to_all: true }).await {
+            // A direct conversation without the app is one between two people. Only one of them
+            // asked, and the other may not be allowed to read the answer.
+            let to_all = !channel.starts_with('D');
+            match self.send_message(delivery, message, Via::ResponseUrl { url, to_all }).await {
                 Ok(_) => return Ok(NOT_EDITABLE.into()),
                 Err(failure) => {
                     tracing::debug!(card.id = %delivery.card, ?failure, "could not answer at the response_url")

@@ -5,7 +5,10 @@ mod report;
 
 pub use report::{Outcome, Report, Seconds};
 
+use super::notice::tell_rooms;
+use crate::access::Guard;
 use crate::app::App;
+use crate::cards::{Card, Tone, draw};
 use actions::policy::{Access, Who};
 use heal::incident::Incident;
 use jiff::{SignedDuration, Timestamp};
@@ -33,6 +36,8 @@ async fn store(app: &App, now: Timestamp) -> Result<(), LedgerError> {
         let Some(view) = app.ledger.view(id).await? else { continue };
         let Some(report) = make(app, &view, now).await? else { continue };
         let Some(ended_at) = report.ended.filter(|_| report.outcome != Outcome::UnderWay) else { continue };
+        let card = draw::json(&card(app, &view.request, &report));
+        tell_rooms(app, id.0, &format!("{id}:drill"), &card).await?;
         let doc = serde_json::to_value(&report).unwrap_or_default();
         app.ledger.keep_drill(&DrillRow { request: id, key: report::key(&view), doc, ended_at }).await?;
     }
@@ -69,11 +74,31 @@ pub async fn report_for(
     }
 }
 
-/// Whether a person may read a report. Reports name alerts and incidents, which need the query
-/// `events`.
+/// Whether a person may read a report.
 fn may_read(app: &App, who: &Who, drill: &Request, now: Timestamp) -> bool {
-    let access = Access { query: "events".into(), ..Access::describe(&drill.plan.target) };
-    app.may_query(who, &access, now).is_ok()
+    app.may_query(who, &access(drill), now).is_ok()
+}
+
+/// Reports name alerts and incidents, which need the query `events`.
+fn access(drill: &Request) -> Access {
+    Access { query: "events".into(), ..Access::describe(&drill.plan.target) }
+}
+
+/// The message about the end of a drill.
+fn card(app: &App, drill: &Request, report: &Report) -> Card {
+    let target = &drill.plan.target;
+    let tone = match report.outcome {
+        Outcome::Healed => Tone::Good,
+        Outcome::UnderWay | Outcome::Mended | Outcome::CalledOff => Tone::Neutral,
+        Outcome::GivenBack | Outcome::Failed => Tone::Bad,
+    };
+    Card {
+        text: Some(format!("{}.", draw::upper(&report.sentence()))),
+        cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
+        link: Some(format!("/drills/{}", drill.id)),
+        guard: Guard::all([Access::describe(target).into(), access(drill).into()]),
+        ..Card::titled(tone, format!("Drill {}: {} {}", report.fault, target.kind, target.name))
+    }
 }
 
 /// Returns the newest drills that this person may read. Each has its report, unless Petrel has not

@@ -185,9 +185,9 @@ impl Report {
                 _ => "detected; a rule has proposed a fix".into(),
             },
             Outcome::Healed => format!(
-                "healed by rule \"{}\" after {}, verified after {}",
-                rule(),
+                "healed in {} by rule \"{}\", verified after {}",
                 seconds(self.seconds.healed),
+                rule(),
                 seconds(self.seconds.verified)
             ),
             Outcome::Mended => {

@@ -2,10 +2,10 @@
 
 use super::{
     icon,
-    parts::{block, cluster_badge, code, local, tone},
+    parts::{block, cluster_badge, code, local, time, tone},
     prose::prose,
 };
-use crate::cards::{Button, Card, StepLine, Table, quoted, visible};
+use crate::cards::{Button, Card, StepLine, Table, draw::time_at, quoted, visible};
 use ledger::RequestId;
 use maud::{Markup, html};
 use uuid::Uuid;
@@ -103,12 +103,20 @@ fn cluster(card: &Card) -> Markup {
     html! { @if let Some(cluster) = &card.cluster { (cluster_badge(&cluster.name, cluster.production)) } }
 }
 
+/// Number of facts that an answer shows above its picture. It folds the others.
+const FACTS: usize = 4;
+
 /// Draws everything below the header. `is_short` folds the part below the buttons.
 fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> Markup {
     let has_details = card.buttons.iter().any(|button| button.id == "details");
     let is_own_page = matches!(clicks.from, "request" | "incident");
     let link = card.link.as_deref().filter(|link| local(link) && !has_details && !is_own_page);
-    let (first, more) = card.fields.split_at(if is_short { card.points() } else { card.fields.len() });
+    let shown = match card.picture {
+        _ if is_short => card.points(),
+        Some(_) if card.status.is_none() => FACTS.min(card.fields.len()),
+        _ => card.fields.len(),
+    };
+    let (first, more) = card.fields.split_at(shown);
     // Omit the footer on an incident's page. It names a command whose answer the page already
     // shows.
     let footer = card.footer.as_deref().filter(|_| clicks.from != "incident");
@@ -131,12 +139,12 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
         @if card.request.is_some() {
             div.notices data-notices role="status" { @if let Some(notice) = notice { (self::notice(notice)) } }
         }
-        @if is_short && (!more.is_empty() || below.is_some()) {
+        @if !more.is_empty() || is_short && below.is_some() {
             details.fold data-keep="more" {
                 summary { @if below.is_some() { "Diff and more" } @else { "More" } }
                 div.rest {
                     (fields(more))
-                    (evidence(card))
+                    @if is_short { (evidence(card)) }
                     @if let Some(diff) = below { (block(&diff.language, &diff.text)) }
                 }
             }
@@ -217,20 +225,25 @@ fn evidence(card: &Card) -> Markup {
 /// not become too wide.
 const LONG: usize = 24;
 
-/// Draws a table. On a narrow screen it scrolls sideways.
+/// Draws a table. On a narrow screen, each row becomes a paragraph that names its columns.
 pub fn table(table: &Table) -> Markup {
     html! {
         div.scroll tabindex="0" role="group" aria-label="table" {
-            table {
+            table.rows {
                 thead { tr { @for name in &table.header { th scope="col" { (visible::line(name)) } } } }
                 tbody {
                     @for (at, row) in table.rows.iter().enumerate() {
                         @let link = table.links.get(at).filter(|link| local(link));
                         tr {
                             @for (column, cell) in row.iter().enumerate() {
-                                td.long[cell.len() > LONG && cell.contains(' ')] {
+                                td.long[cell.len() > LONG && cell.contains(' ')] data-column=[table.header.get(column).map(|name| visible::line(name))] {
                                     @match link.filter(|_| column == 0) {
-                                        Some(link) => a href=(link) { (visible::line(cell)) },
+                                        Some(link) => a href=(link) {
+                                            @match time_at(cell) {
+                                                Some((at, length)) if length == cell.len() => (time(at)),
+                                                _ => (visible::line(cell)),
+                                            }
+                                        },
                                         None => (prose(cell)),
                                     }
                                 }
@@ -330,5 +343,36 @@ fn button(button: &Button, card: &Card, clicks: &Clicks, notice: Option<&Card>) 
                 (form)
             }
         } @else { (form) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cards::{Picture, Tone};
+
+    #[test]
+    fn a_time_with_a_link_is_shown_in_the_time_zone_of_the_reader() {
+        let row = |first: &str| vec![first.to_string(), "started".into()];
+        let rows = [row("2026-12-24 18:51:02 UTC"), row("2026-12-24 18:51:02 UTC, web")];
+        let drawn = table(&Table::new(&["when", "what"], rows, ["/a", "/b"].map(String::from)).unwrap());
+        let drawn = drawn.into_string();
+        assert!(drawn.contains("<a href=\"/a\"><time datetime=\"2026-12-24T18:51:02Z\""), "{drawn}");
+        assert!(drawn.contains("<a href=\"/b\">2026-12-24 18:51:02 UTC, web</a>"), "{drawn}");
+    }
+
+    #[test]
+    fn an_answer_with_a_picture_folds_its_details() {
+        let fields = ["now", "peak", "requests", "limits", "backtest"];
+        let forecast = Card {
+            fields: fields.map(|label| (label.to_string(), "1".to_string())).to_vec(),
+            picture: Some(Picture { id: ledger::PictureId::new(), alt: String::new() }),
+            ..Card::titled(Tone::Neutral, "cpu")
+        };
+        let clicks = Clicks { csrf: String::new(), room: String::new(), from: "room" };
+        let drawn = card(&forecast, &clicks, None).into_string();
+        let place = |text: &str| drawn.find(text).unwrap();
+        assert!(place("limits") < place("<img") && place("<img") < place("<summary>More"), "{drawn}");
+        assert!(place("<summary>More") < place("backtest"), "{drawn}");
     }
 }

@@ -1,11 +1,13 @@
 //! Draws a command as a form.
 
-use super::card::notice;
+use super::card::{Clicks, card, notice};
 use super::layout::{Here, page};
-use crate::cards::{Card, visible};
+use super::place::workloads;
+use crate::cards::{Card, Tone, draw::upper, visible};
 use crate::commands::grammar::{self, Field, Takes};
-use crate::interfaces::console::viewer::Viewer;
+use crate::interfaces::console::{assets, viewer::Viewer};
 use actions::schema::Problem;
+use ledger::KnownObject;
 use maud::{Markup, html};
 use uuid::Uuid;
 
@@ -17,16 +19,37 @@ pub struct Form<'a> {
     /// The rooms that allow the command.
     pub rooms: Vec<&'a str>,
     pub room: &'a str,
+    /// The workload that the command changes, with its current state.
+    pub workload: Vec<KnownObject>,
     /// The reason why the last attempt failed.
     pub wrong: Option<&'a Card>,
+    /// The request of a dry run with the same values.
+    pub plan: Option<Card>,
 }
 
 /// The name of the field that the form shows as a button.
-const DRY_RUN: &str = "dry_run";
+pub const DRY_RUN: &str = "dry_run";
+
+/// The place of a field in its form: 0 for what the command needs, 1 for the reason, 2 for the
+/// place and for given options, and 3 for the options that the form folds.
+fn rank(field: &Field, value: &str) -> u8 {
+    let is_option = field.before.contains("--");
+    match field.name.as_str() {
+        _ if field.is_required || !is_option => 0,
+        "why" => 1,
+        "namespace" | "cluster" => 2,
+        _ if value != field.default => 2,
+        _ => 3,
+    }
+}
 
 impl Form<'_> {
     pub fn draw(&self) -> Markup {
         let has_dry_run = self.fields.iter().any(|(field, ..)| field.name == DRY_RUN);
+        let mut fields: Vec<_> = self.fields.iter().filter(|(field, ..)| field.name != DRY_RUN).collect();
+        fields.sort_by_key(|(field, value, _)| rank(field, value));
+        let (first, more): (Vec<_>, Vec<_>) =
+            fields.into_iter().partition(|(field, value, _)| rank(field, value) < 3);
         page(
             self.command,
             Here::Help,
@@ -34,12 +57,18 @@ impl Form<'_> {
             html! {
                 h1 { code { (self.command) } }
                 p { (visible::line(&grammar::summary(self.command))) }
+                @if !self.workload.is_empty() { (workloads(&self.workload)) }
                 @if let Some(wrong) = self.wrong { (notice(wrong)) }
+                @if let Some(plan) = &self.plan { (self.plan(plan)) }
                 form.fields method="post" action={ "/commands/" (self.command) } autocomplete="off" data-command=(self.command) {
                     input type="hidden" name="csrf" value=(self.viewer.csrf);
                     input type="hidden" name="form_key" value=(Uuid::new_v4().simple());
-                    @for (field, value, words) in self.fields.iter().filter(|(field, ..)| field.name != DRY_RUN) {
-                        (control(field, value, words))
+                    @for (field, value, words) in first { (control(field, value, words)) }
+                    @if !more.is_empty() {
+                        details.fold {
+                            summary { "More options" }
+                            div.fields { @for (field, value, words) in more { (control(field, value, words)) } }
+                        }
                     }
                     @if self.rooms.len() > 1 {
                         label { strong { "Room" } (select("form_room", self.rooms.iter().copied(), self.room, true)) }
@@ -51,15 +80,25 @@ impl Form<'_> {
                         @if has_dry_run { button.button name=(DRY_RUN) value="on" { "Only show the plan" } }
                     }
                 }
+                script src=(assets::path("forms.js")) defer {}
             },
         )
+    }
+
+    fn plan(&self, plan: &Card) -> Markup {
+        let mut plan = Card { buttons: Vec::new(), ..plan.clone() };
+        if plan.tone != Tone::Bad {
+            plan.text = Some("Nothing was changed. Click “Send” to request this change.".into());
+        }
+        // The card has no buttons, so it needs no room for them.
+        card(&plan, &Clicks { csrf: String::new(), room: String::new(), from: "request" }, None)
     }
 }
 
 fn control(field: &Field, value: &str, words: &[String]) -> Markup {
-    let Field { name, label, help, takes, is_required, before, .. } = field;
+    let Field { name, help, takes, is_required, before, .. } = field;
     let list = format!("words-{name}");
-    let text = html! { strong { (label) @if *is_required { " (required)" } } span { (visible::line(help)) } };
+    let text = html! { strong { (upper(&name.replace('_', " "))) @if *is_required { " (required)" } } span { (visible::line(help)) } };
     html! {
         @match takes {
             Takes::Switch => label.switch { input type="checkbox" name=(name) checked[!value.is_empty()]; (text) },
@@ -75,11 +114,12 @@ fn control(field: &Field, value: &str, words: &[String]) -> Markup {
             },
             // Only `apply` has the parameter `manifests`, which gets an editor.
             Takes::File if name == "manifests" => (editor(name, value, &text)),
-            Takes::File => label {
-                (text)
-                textarea name=(name) rows="20" required[*is_required] autocapitalize="none" autocorrect="off" spellcheck="false" {
+            Takes::File => div {
+                label for=(name) { (text) }
+                textarea id=(name) name=(name) rows="20" required[*is_required] autocapitalize="none" autocorrect="off" spellcheck="false" {
                     (value)
                 }
+                (upload())
             },
             Takes::Text => {
                 label {
@@ -107,9 +147,15 @@ fn editor(name: &str, value: &str, label: &Markup) -> Markup {
             p.small #keys {
                 kbd { "Ctrl Space" } " suggests what fits · " kbd { "Tab" } " takes it · " kbd { "Esc" } " closes the list"
             }
+            (upload())
             div data-problems role="status" {}
         }
     }
+}
+
+/// Draws a button that fills the text area with files. It needs the script.
+fn upload() -> Markup {
+    html! { label.button.scripted { "Open files" input.hush type="file" multiple data-upload; } }
 }
 
 /// Lists the mistakes in a manifest, with buttons that jump to their lines.

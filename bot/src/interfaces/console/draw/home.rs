@@ -111,7 +111,7 @@ impl Home<'_> {
 pub fn capacity(all: &[RunsOutIn]) -> Markup {
     html! {
         section aria-labelledby="capacity" {
-            h2 id="capacity" { "Runs out soon" }
+            h2 id="capacity" { "Disks and nodes that are full soon" }
             @if all.is_empty() { p.empty { "Nothing within 30 days, as far as metrics show." } }
             ul.list {
                 @for one in all {

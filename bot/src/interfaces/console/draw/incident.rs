@@ -127,7 +127,8 @@ fn timeline(incident: &Incident, asked: &[RequestView]) -> Vec<Moment> {
             Some(HealingResult::Ineffective) => ("bad", "did not help"),
             Some(HealingResult::NotDone) => ("neutral", "not run"),
         };
-        add(Some(healing.asked), tone, format!("Rule “{}” requested a fix: {result}", healing.rule));
+        // The time until the request follows this text. The parentheses separate it from the result.
+        add(Some(healing.asked), tone, format!("Rule “{}” requested a fix ({result})", healing.rule));
     }
     add(times.approved, "good", approved(times.approved, asked));
     add(times.acted, "working", "Fix started".into());

@@ -1,6 +1,6 @@
 //! The layout of all pages, with the menu.
 
-use super::icon;
+use super::{icon, prose::prose};
 use crate::{
     cards::visible,
     interfaces::console::{address, assets, menu::Menu, viewer::Viewer},
@@ -36,7 +36,7 @@ const ENTRIES: [(Here<'static>, &str, &str); 11] = [
     (Here::Releases, "/releases", "Releases"),
     (Here::Inspections, "/inspections", "Inspections"),
     (Here::Drills, "/drills", "Drills"),
-    (Here::Rules, "/rules", "Rules"),
+    (Here::Rules, "/rules", "Rules and runbooks"),
     (Here::Policy, "/policy", "Policy"),
     (Here::Audit, "/audit", "Audit"),
     (Here::Help, "/help", "Commands"),
@@ -102,7 +102,7 @@ pub fn menu(menu: &Menu, here: Option<Here<'_>>) -> Markup {
                 p.top { a href="/" { "Needs you" } @if !menu.needs.is_empty() { span.count { (menu.needs.len()) } } }
                 @if is_empty { p { "Nothing right now" } } @else { ul {
                     @for need in menu.needs.iter().take(MOST_NEEDS).chain(&menu.news) {
-                        li { a href=(need.link) data-need { strong { (need.verb) ":" } " " (visible::line(&need.what)) } }
+                        li { a href=(need.link) data-need { strong { (prose(&need.verb)) ":" } " " (visible::line(&need.what)) } }
                     }
                 } }
                 button.button.quiet type="button" data-notify hidden { "Notify me" }

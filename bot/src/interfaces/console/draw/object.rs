@@ -79,7 +79,12 @@ impl Object<'_> {
                 (table(&self.pods(header, rows)))
             }
             @if let Some(text) = &answer.code {
-                details.fold data-keep="definition" { summary { "Containers" } (code("text", text)) }
+                @let title = match text.split(':').next() {
+                    Some("keys") => "Keys",
+                    Some("spec") => "Definition",
+                    _ => "Containers",
+                };
+                details.fold data-keep="definition" { summary { (title) } (code("text", text)) }
             }
         }
     }

@@ -70,7 +70,8 @@ pub fn health_pill(health: Option<&Health>) -> Markup {
     let tone = health_tone(health);
     let words = match tone {
         "neutral" => "Checking",
-        "good" => "Healthy",
+        // Workloads in the cluster can have incidents.
+        "good" => "Reachable",
         "waiting" => "Problem",
         _ => "No answer",
     };

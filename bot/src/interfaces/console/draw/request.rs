@@ -270,7 +270,7 @@ fn steps(key: &str, steps: &[MaskedStep], target: &Target) -> Markup {
 pub fn entries(entries: &[Entry]) -> Markup {
     html! {
         div.scroll tabindex="0" role="group" aria-label="audit log entries" {
-            table.entries {
+            table.entries.rows {
                 thead { tr {
                     th scope="col" { "Number" } th scope="col" { "Time" } th scope="col" { "Event" }
                     th scope="col" { "Identity" } th scope="col" { "Details" }
@@ -280,7 +280,7 @@ pub fn entries(entries: &[Entry]) -> Markup {
                         tr data-entry=(entry.id) {
                             td { @match entry.seq {
                                 Some(seq) => span.sealed title="sealed into the hash chain" { "#" (seq) },
-                                None => span.unsealed title="will be sealed in a moment" { "unsealed" },
+                                None => span.unsealed title="gets its number in the hash chain in a moment" { "new" },
                             } }
                             td { (time(entry.at)) }
                             td {

@@ -20,8 +20,8 @@ pub struct Room<'a> {
     pub namespace: Option<&'a str>,
     /// The clusters for example commands in an empty room.
     pub clusters: &'a [String],
-    /// Whether there are healing rules whose messages appear in this room.
-    pub heals: bool,
+    /// A test cluster for an example of a drill, if this room shows how Petrel heals it.
+    pub drilled: Option<&'a str>,
     pub reader: Reader<'a>,
     /// The messages of the page, oldest first.
     pub messages: &'a [RoomMessage],
@@ -87,9 +87,9 @@ impl Room<'_> {
                 code { "get pods -c " (visible::line(cluster)) " -A" }
                 code { "restart deploy/checkout -n shop -c " (visible::line(cluster)) " --why \"stale cache\"" }
                 code { "help" }
-                @if self.heals {
-                    p { "Petrel also heals by itself. To see it, break a release in a test namespace with a healing rule:" }
-                    code { "kubectl -n NAMESPACE set image deploy/NAME '*=registry.k8s.io/pause:missing'" }
+                @if let Some(cluster) = self.drilled {
+                    p { "Petrel also heals by itself. To see it, break something on purpose:" }
+                    code { "drill crash-loop deploy/cart -n shop -c " (visible::line(cluster)) " --why \"a test\"" }
                 }
             }
         }

@@ -1,0 +1,79 @@
+//! Tests the console's forms, pages and hints with a cluster that responds.
+
+use crate::browser::Browser;
+use crate::environment::{Environment, ROOM};
+use bot::serve;
+use ledger::testing::eventually;
+use serde_json::json;
+
+const FILE: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata: {LEVEL: info}";
+const ANN: &str = "[[console.person]]\nperson = \"ann\"\ntoken_env = \"ann\"\n";
+
+/// Creates an environment in which ann uses the console. `more` is further configuration.
+async fn open(name: &str, more: &str) -> (Environment, Browser) {
+    let env = Environment::with(name, &format!("{ROOM}{more}{ANN}")).await;
+    let ann = Browser::sign_in(serve::router(env.app.clone()), "ann").await;
+    (env, ann)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_form_begins_with_what_people_need_and_shows_the_current_state() {
+    let (_env, ann) = open("forms_scale", "").await;
+    let form = "/commands/scale?target=deployment/checkout&namespace=shop&cluster=prod-eu&max=9";
+    let page = eventually("the current replicas", async || {
+        let page = ann.get(form).await.text;
+        if page.contains(" ready</span>") { Ok(page) } else { Err(page) }
+    })
+    .await;
+    let names = ["target", "replicas", "why", "namespace", "cluster", "max", "min"];
+    let places = names.map(|name| page.find(&format!(" name=\"{name}\"")).unwrap());
+    assert!(places.is_sorted(), "{page}");
+    let folded = page.find("More options").unwrap();
+    assert!(places[5] < folded && folded < places[6], "the form folds what nobody has filled in: {page}");
+    assert!(page.contains("<strong>At least</strong>") && !page.contains("--at-least"), "{page}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dry_run_shows_its_plan_above_the_filled_form() {
+    let (env, ann) = open("forms_plan", "").await;
+    let csrf = ann.csrf().await;
+    let own = [("csrf", csrf.as_str()), ("form_key", "k0123456789"), ("form_room", "ops")];
+    let given = [("target", "shop"), ("cluster", "prod-eu"), ("manifests", FILE), ("dry_run", "on")];
+    let page = ann.post("/commands/apply", &[&own[..], &given].concat(), "text/html").await.text;
+    assert!(page.contains("+  LEVEL: info") && page.contains("Click “Send” to request"), "{page}");
+    assert!(page.contains(&format!("{FILE}</textarea>")), "{page}");
+    assert_eq!(env.records("request.submitted").await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_inventory_offers_runbooks_for_machines() {
+    let (env, ann) = open("forms_inventory", "").await;
+    for (name, key, is_inventory) in [("settings", "LEVEL", false), ("machines", "hosts.yaml", true)] {
+        env.apply(json!({
+            "apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"name": name, "namespace": "shop"}, "data": {key: ""},
+        }));
+        let page = ann.get(&format!("/clusters/prod-eu/shop/configmap/{name}")).await.text;
+        assert!(page.contains("<summary>Keys</summary>") && page.contains(key), "{page}");
+        assert_eq!(page.contains("/commands/node-reset"), is_inventory, "{page}");
+    }
+    let refused = env.post("ann", "node-reset cm/settings --machines n1").await.unwrap_or_default();
+    let refused = format!("{refused}{:?}", env.cards("ops", "ann").await);
+    assert!(refused.contains("not an inventory"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_room_suggests_a_drill_on_a_test_cluster() {
+    let folder = tempfile::tempdir().unwrap();
+    let rule = "rule \"restart\" {\n  on alert \"Sick\"\n  then [ restart(workload) ]\n}\n";
+    std::fs::write(folder.path().join("a.heal"), rule).unwrap();
+    let more = format!(
+        "notices = [\"incidents\"]\n[heal]\nrules = \"{}\"\n\
+         [[cluster]]\nname = \"staging\"\nserver = \"http://127.0.0.1:9\"\ntimeout_s = 1\n",
+        folder.path().display()
+    );
+    let (env, ann) = open("forms_welcome", &more).await;
+    env.app.healer.rules.reload().unwrap();
+    let page = ann.get("/rooms/ops").await.text;
+    assert!(page.contains("drill crash-loop deploy/cart -n shop -c staging"), "{page}");
+}
