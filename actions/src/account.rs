@@ -4,7 +4,7 @@
 use crate::cluster::{
     Cluster, ClusterConfig, ClusterError, Clusters, KubernetesUser, Result, chain, cluster_of,
 };
-use crate::rights::Needed;
+use crate::rights::NeededRights;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use kube::config::{AuthInfo, Context, Kubeconfig, NamedAuthInfo, NamedCluster, NamedContext};
@@ -50,7 +50,7 @@ pub async fn create(admin: &ClusterConfig, read_only: bool, people: Vec<Kubernet
     let unwanted = [("petrel-change", read_only), ("petrel-impersonate", people.is_empty())];
     let unwanted = unwanted.into_iter().filter_map(|(role, unwanted)| unwanted.then_some(role));
     let unwanted: Vec<&str> = unwanted.collect();
-    let manifest = Needed::by_all().and_impersonating(people).manifest();
+    let manifest = NeededRights::by_all().and_impersonating(people).manifest();
     let objects: Vec<Value> =
         serde_saphyr::from_multiple(&manifest).map_err(|error| other(error.to_string()))?;
     let token = json!({

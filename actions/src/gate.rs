@@ -12,7 +12,7 @@ pub use vote::Ballot;
 
 use crate::catalogue::{PlanContext, PlanError};
 use crate::cluster::{Cluster, Clusters};
-use crate::policy::{Asked, Explained, Facts, Policy, PolicyHandle, Who, refused_by, which};
+use crate::policy::{Explained, Facts, Policy, PolicyHandle, RequestFacts, Who, refused_by, which};
 use crate::secret::hide_typed;
 use crate::{catalogue, cluster, gitops, identity, trace};
 use jiff::Timestamp;
@@ -65,7 +65,7 @@ pub enum Explanation {
 }
 
 /// The plan of a request, and what the policy needs to decide about it.
-struct Planned {
+struct PlannedRequest {
     cluster: Cluster,
     plan: Plan,
     shown: Shown,
@@ -149,8 +149,8 @@ impl Gate {
         related: &Related,
         now: Timestamp,
     ) -> Result<Submitted, LedgerError> {
-        // Round to microseconds like the database. Planning again needs exactly the same time.
-        let now = Timestamp::from_microsecond(now.as_microsecond()).unwrap_or(now);
+        // Planning again needs exactly the stored time.
+        let now = ledger::to_the_microsecond(now);
         if let Some(request) = self.ledger.request_by_key(&ask.key).await? {
             return Ok(Submitted::Request { request: Box::new(request), fresh: false });
         }
@@ -165,16 +165,16 @@ impl Gate {
         // The policy file and the linked identities say who the requester is, not the interface.
         ask.person = who.person.clone();
         // Remove the text of attached files. Only the encrypted plan contains it.
-        let parameters = ask.parameters;
-        ask.parameters = catalogue::open(&ask.action, &parameters);
-        let planned = self.plan(id, &ask, &parameters, &who, &policy, now).await;
+        let with_files = ask.parameters;
+        ask.parameters = catalogue::without_files(&ask.action, &with_files);
+        let planned = self.plan(id, &ask, &with_files, &who, &policy, now).await;
         let planned = self.make_temporary(id, &mut ask, &who, &policy, planned, now).await;
-        let Planned { cluster, plan, shown, activity } = match planned {
+        let PlannedRequest { cluster, plan, shown, activity } = match planned {
             Ok(planned) => planned,
             Err(unplanned) => return self.reject(&ask, unplanned, now).await,
         };
         let asked =
-            Asked { who: &who, ask: &ask, cluster_labels: cluster.labels(), activity: &activity, now };
+            RequestFacts { who: &who, ask: &ask, cluster_labels: cluster.labels(), activity: &activity, now };
         let facts = Facts { asked, plan: &shown.plan };
         let mut decision = debug_span!("decide").in_scope(|| policy.decide(facts).decision);
         catalogue::limit(&shown.plan, &mut decision);
@@ -220,9 +220,14 @@ impl Gate {
         let target = cluster::exact(ask.target.clone());
         let ask = &Ask { person: who.person.clone(), target, ..ask.clone() };
         Ok(match self.plan(RequestId::new(), ask, &ask.parameters, &who, &policy, now).await {
-            Ok(Planned { cluster, shown, activity, .. }) => {
-                let asked =
-                    Asked { who: &who, ask, cluster_labels: cluster.labels(), activity: &activity, now };
+            Ok(PlannedRequest { cluster, shown, activity, .. }) => {
+                let asked = RequestFacts {
+                    who: &who,
+                    ask,
+                    cluster_labels: cluster.labels(),
+                    activity: &activity,
+                    now,
+                };
                 let explained = policy.decide(Facts { asked, plan: &shown.plan });
                 Explanation::Decided(Box::new(shown.plan), explained)
             }
@@ -357,7 +362,7 @@ impl Gate {
     /// Fails if the parameters name an unknown person or cluster.
     fn check_names(&self, ask: &Ask, who: &Who, policy: &Policy, now: Timestamp) -> Result<(), String> {
         // A misspelt name would let people approve a pipeline that they started themselves.
-        let starter = ask.parameters["started_by"].as_str().filter(|_| ask.action == "external");
+        let starter = ask.started_by().filter(|_| ask.action == "external");
         if let Some(name) = starter.filter(|name| policy.person(&Person((*name).into())).is_none()) {
             return Err(format!("started-by: the policy file has no person '{name}'"));
         }
@@ -374,17 +379,17 @@ impl Gate {
 
     /// Plans a request without writing anything.
     /// If the policy refuses every possible plan, the gate reads nothing from the cluster.
-    /// `parameters` contain the text of attached files, which `ask.parameters` may lack.
+    /// `with_files` are the parameters with the text of attached files, which `ask` may lack.
     #[tracing::instrument(level = "debug", skip_all)]
     async fn plan(
         &self,
         id: RequestId,
         ask: &Ask,
-        parameters: &Value,
+        with_files: &Value,
         who: &Who,
         policy: &Policy,
         now: Timestamp,
-    ) -> Result<Planned, Unplanned> {
+    ) -> Result<PlannedRequest, Unplanned> {
         let Some(action) = catalogue::action(&ask.action) else {
             return Err(Unplanned::Unknown(unknown_action(&ask.action)));
         };
@@ -395,10 +400,10 @@ impl Gate {
         self.check_names(ask, who, policy, now).map_err(Unplanned::NoPlan)?;
         let activity =
             self.ledger.activity(&ask.person, &ask.action, &ask.target, policy.counted(), now).await?;
-        let asked = Asked { who, ask, cluster_labels: cluster.labels(), activity: &activity, now };
-        for target in action.changes(&ask.target, parameters) {
+        let asked = RequestFacts { who, ask, cluster_labels: cluster.labels(), activity: &activity, now };
+        for target in action.changes(&ask.target, with_files) {
             let ask = &Ask { target, ..ask.clone() };
-            if let Some(explained) = policy.refuses_every_plan(Asked { ask, ..asked }) {
+            if let Some(explained) = policy.refuses_every_plan(RequestFacts { ask, ..asked }) {
                 return Err(Unplanned::Refused(explained));
             }
         }
@@ -410,7 +415,7 @@ impl Gate {
             action: action.name(),
             cluster: &of_person,
             target: &ask.target,
-            parameters,
+            parameters: with_files,
             request: id,
             at: now,
             may_read: &|scope| readable(policy, &asked, scope),
@@ -424,7 +429,7 @@ impl Gate {
                 let mut shown = catalogue::shown(&plan, self.ledger.keys());
                 let warning = policy.frozen_start(Facts { asked, plan: &shown.plan });
                 shown.plan.blast.notes.extend(warning);
-                Ok(Planned { cluster, plan, shown, activity })
+                Ok(PlannedRequest { cluster, plan, shown, activity })
             }
             Ok(Err(error @ PlanError::Nothing(_))) => Err(Unplanned::Nothing(error.to_string())),
             Ok(Err(error)) => Err(Unplanned::NoPlan(error.to_string())),

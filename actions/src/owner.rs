@@ -10,7 +10,7 @@ const MOST_PODS: u32 = 5_000;
 
 /// The workload and the node of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Home {
+pub struct PodPlacement {
     /// Kind and name of the Deployment, StatefulSet, DaemonSet or Job that owns the pod.
     /// `None` for a pod without a workload.
     pub workload: Option<(String, String)>,
@@ -19,14 +19,14 @@ pub struct Home {
 }
 
 /// Returns the workload and the node of each pod in a namespace, by pod name.
-pub async fn homes(cluster: &Cluster, namespace: &str) -> Result<BTreeMap<String, Home>> {
+pub async fn homes(cluster: &Cluster, namespace: &str) -> Result<BTreeMap<String, PodPlacement>> {
     let pods = cluster.list("v1", "Pod", Some(namespace), None, None, MOST_PODS).await?;
     let homes =
         pods.iter().filter_map(|pod| Some((pod["metadata"]["name"].as_str()?.to_string(), home(pod))));
     Ok(homes.collect())
 }
 
-pub(crate) fn home(pod: &Value) -> Home {
+pub(crate) fn home(pod: &Value) -> PodPlacement {
     let workload = controller(pod).and_then(|owner| {
         let (kind, name) = (owner["kind"].as_str()?, owner["name"].as_str()?);
         // A Deployment owns its pods through a ReplicaSet.
@@ -41,7 +41,7 @@ pub(crate) fn home(pod: &Value) -> Home {
             _ => None,
         }
     });
-    Home { workload, node: pod["spec"]["nodeName"].as_str().map(String::from) }
+    PodPlacement { workload, node: pod["spec"]["nodeName"].as_str().map(String::from) }
 }
 
 /// Returns the kinds of workloads that have an object with this name.
@@ -131,6 +131,6 @@ mod tests {
         assert_eq!(pod("ReplicaSet", "checkout", None), None);
         assert_eq!(pod("ReplicaSet", "other-1", Some("7d4b9")), None);
         let found = home(&json!({"metadata": {}, "spec": {"nodeName": "n1"}}));
-        assert_eq!(found, Home { workload: None, node: Some("n1".into()) });
+        assert_eq!(found, PodPlacement { workload: None, node: Some("n1".into()) });
     }
 }

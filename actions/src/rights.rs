@@ -19,7 +19,7 @@ const MOST_NAMED: usize = 10;
 
 /// Commands that fail or work only partly, and the permissions that Petrel lacks for them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Missing {
+pub struct MissingRights {
     pub commands: Vec<&'static str>,
     pub rights: Vec<String>,
 }
@@ -27,7 +27,7 @@ pub struct Missing {
 /// The verbs for each Kubernetes resource, with the commands that need them.
 pub type Rules = BTreeMap<Resource, BTreeMap<Verb, BTreeSet<&'static str>>>;
 
-pub struct Needed {
+pub struct NeededRights {
     /// Every permission with the commands that need it.
     rights: BTreeMap<Right, BTreeSet<&'static str>>,
     /// The people whom Petrel impersonates in this cluster.
@@ -36,15 +36,15 @@ pub struct Needed {
     secrets: BTreeSet<(String, String)>,
 }
 
-impl Needed {
+impl NeededRights {
     /// Returns the permissions for cluster watchers and for all commands except runbooks.
-    pub fn by_all() -> Needed {
-        Needed { rights: rights(built_in(), true), people: Vec::new(), secrets: BTreeSet::new() }
+    pub fn by_all() -> NeededRights {
+        NeededRights { rights: rights(built_in(), true), people: Vec::new(), secrets: BTreeSet::new() }
     }
 
     /// Returns the permissions for this cluster and its configuration.
     /// Includes only the commands and runbooks that the policy can allow.
-    pub fn by(policy: &Policy, cluster: &Cluster) -> Needed {
+    pub fn by(policy: &Policy, cluster: &Cluster) -> NeededRights {
         let mut actions = catalogue();
         actions.retain(|action| policy.enables_action(action.name()));
         let mut rights = rights(&actions, policy.enables_queries());
@@ -56,18 +56,18 @@ impl Needed {
         let people = if cluster.impersonates() { policy.kubernetes_users() } else { Vec::new() };
         let secrets = cluster.endpoints().iter().filter_map(Endpoint::secret);
         let secrets = secrets.map(|secret| (secret.namespace.clone(), secret.name.clone())).collect();
-        Needed { rights, people, secrets }
+        NeededRights { rights, people, secrets }
     }
 
     /// Adds the permission to impersonate these people.
-    pub fn and_impersonating(self, people: Vec<KubernetesUser>) -> Needed {
-        Needed { people, ..self }
+    pub fn and_impersonating(self, people: Vec<KubernetesUser>) -> NeededRights {
+        NeededRights { people, ..self }
     }
 
     /// Returns the permissions that Petrel lacks, grouped by the commands that need them.
     /// All runbooks form one group, so that a missing permission is reported once for all of them.
     /// Ignores kinds that the cluster does not have, such as custom resources.
-    pub async fn missing(&self, cluster: &Cluster) -> Result<Vec<Missing>, ClusterError> {
+    pub async fn missing(&self, cluster: &Cluster) -> Result<Vec<MissingRights>, ClusterError> {
         let rights: Vec<Right> = self.rights.keys().copied().collect();
         let mut lacking = cluster.not_allowed(&rights).await?;
         if !lacking.is_empty() {
@@ -78,7 +78,7 @@ impl Needed {
         }
         let is_runbook = |name: &&str| catalogue::action(name).is_some_and(|action| action.is_runbook());
         let mut by_commands: BTreeMap<&BTreeSet<&'static str>, Vec<String>> = BTreeMap::new();
-        let mut of_runbooks = Missing { commands: Vec::new(), rights: Vec::new() };
+        let mut of_runbooks = MissingRights { commands: Vec::new(), rights: Vec::new() };
         for right in lacking {
             let commands = &self.rights[&right];
             if commands.iter().all(is_runbook) {
@@ -89,8 +89,8 @@ impl Needed {
             }
         }
         let groups = by_commands.into_iter();
-        let mut missing: Vec<Missing> = groups
-            .map(|(commands, rights)| Missing { commands: commands.iter().copied().collect(), rights })
+        let mut missing: Vec<MissingRights> = groups
+            .map(|(commands, rights)| MissingRights { commands: commands.iter().copied().collect(), rights })
             .collect();
         if !of_runbooks.rights.is_empty() {
             of_runbooks.commands.sort_unstable();
@@ -100,13 +100,13 @@ impl Needed {
         let people = cluster.not_impersonated(&self.people).await?;
         if !people.is_empty() {
             let rights = people.iter().map(|name| format!("impersonate {name}")).collect();
-            missing.push(Missing { commands: vec!["requests and queries of these people"], rights });
+            missing.push(MissingRights { commands: vec!["requests and queries of these people"], rights });
         }
         for (namespace, name) in &self.secrets {
             let secret = ObjectRef::new("v1", "Secret", Some(namespace), name);
             if !cluster.may_do(Verb::Get, &secret, "").await? {
                 let rights = vec![format!("get the Secret {namespace}/{name}")];
-                missing.push(Missing { commands: vec![CALLS], rights });
+                missing.push(MissingRights { commands: vec![CALLS], rights });
             }
         }
         Ok(missing)
@@ -231,7 +231,7 @@ fn impersonating(people: &[KubernetesUser]) -> String {
 
 /// Returns the content of `deploy/rbac.yaml`: an account with all permissions that commands need.
 pub fn reference() -> String {
-    format!("{HEAD}{}", Needed::by_all().manifest())
+    format!("{HEAD}{}", NeededRights::by_all().manifest())
 }
 
 const HEAD: &str = "\

@@ -58,7 +58,7 @@ pub async fn output(
 }
 
 /// A container in a cluster, where a command runs.
-pub struct Place<'a> {
+pub struct ExecTarget<'a> {
     pub cluster: &'a Cluster,
     pub namespace: &'a str,
     pub pod: &'a str,
@@ -69,7 +69,7 @@ pub struct Place<'a> {
 /// Runs a command in a container and returns its output.
 pub async fn output_in_pod(
     ledger: &Ledger,
-    place: Place<'_>,
+    place: ExecTarget<'_>,
     actor: &Actor,
     line: &str,
 ) -> Result<String, ScriptError> {

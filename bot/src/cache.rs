@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 const FORGOTTEN: Duration = Duration::from_secs(3600);
 
 /// A cache by key. Clones share the same cached values.
-pub struct Cache<K, V>(Arc<Mutex<HashMap<K, Entry<V>>>>);
+pub struct Cache<K, V>(Arc<Mutex<HashMap<K, CacheEntry<V>>>>);
 
-struct Entry<V> {
+struct CacheEntry<V> {
     value: Option<V>,
     used: Instant,
     /// When the last read of the value started.
@@ -68,7 +68,7 @@ where
         let now = Instant::now();
         let mut all = self.lock();
         all.retain(|_, entry| now.duration_since(entry.used) < FORGOTTEN);
-        let entry = all.entry(key.clone()).or_insert(Entry { value: None, used: now, read: None });
+        let entry = all.entry(key.clone()).or_insert(CacheEntry { value: None, used: now, read: None });
         entry.used = now;
         let is_due = entry.read.is_none_or(|read| now.duration_since(read) >= fresh);
         if is_due {
@@ -77,7 +77,7 @@ where
         (entry.value.clone(), is_due)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<K, Entry<V>>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<K, CacheEntry<V>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -18,11 +18,11 @@ const MOST_REQUESTS: u32 = 500;
 /// schedule.
 const MOST_TIMES: usize = 14;
 
-/// The value of [`Planned::kind`] for maintenance.
+/// The value of [`CalendarEntry::kind`] for maintenance.
 pub const MAINTENANCE: &str = "maintenance";
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Planned {
+pub struct CalendarEntry {
     /// The kind of entry: `change`, `schedule`, `freeze` or `maintenance`.
     pub kind: &'static str,
     pub from: Timestamp,
@@ -35,7 +35,7 @@ pub struct Planned {
     pub guard: Guard,
 }
 
-impl Planned {
+impl CalendarEntry {
     /// Returns the affected place, such as `prod-eu/shop` or `12 clusters`.
     pub fn place(&self) -> String {
         match (self.clusters.as_slice(), &self.namespace) {
@@ -65,7 +65,7 @@ impl App {
     }
 
     /// Returns the planned entries that `who` may see, in the order of their start.
-    pub async fn calendar_for(&self, who: &Who, now: Timestamp) -> Result<Vec<Planned>, LedgerError> {
+    pub async fn calendar_for(&self, who: &Who, now: Timestamp) -> Result<Vec<CalendarEntry>, LedgerError> {
         let until = now + AHEAD;
         let mut all = self.coming_changes(who, now).await?;
         all.extend(self.coming_maintenance(who, now).await?);
@@ -75,7 +75,7 @@ impl App {
         Ok(all)
     }
 
-    async fn coming_changes(&self, who: &Who, now: Timestamp) -> Result<Vec<Planned>, LedgerError> {
+    async fn coming_changes(&self, who: &Who, now: Timestamp) -> Result<Vec<CalendarEntry>, LedgerError> {
         let states = vec![RequestState::Awaiting, RequestState::Approved];
         let filter = RequestFilter { states, limit: MOST_REQUESTS, ..RequestFilter::default() };
         let open = self.requests_for(who, filter, now).await?.rows;
@@ -83,7 +83,7 @@ impl App {
             let from = request.ask.not_before.filter(|at| *at > now)?;
             let needs = if request.state == RequestState::Awaiting { ", needs approval" } else { "" };
             let ticket = request.ask.ticket.as_ref().map(|ticket| format!(", {ticket}")).unwrap_or_default();
-            Some(Planned {
+            Some(CalendarEntry {
                 kind: "change",
                 from,
                 until: None,
@@ -97,13 +97,13 @@ impl App {
         Ok(open.into_iter().filter_map(planned).collect())
     }
 
-    async fn coming_maintenance(&self, who: &Who, now: Timestamp) -> Result<Vec<Planned>, LedgerError> {
+    async fn coming_maintenance(&self, who: &Who, now: Timestamp) -> Result<Vec<CalendarEntry>, LedgerError> {
         let mut all = Vec::new();
         for silence in self.ledger.silences(now).await? {
             let Some((cluster, namespace)) = silence.maintenance() else { continue };
             let guard = Guard::from(maintenance_access(cluster, namespace));
             if self.may_read(who, &guard, now) {
-                all.push(Planned {
+                all.push(CalendarEntry {
                     kind: MAINTENANCE,
                     from: silence.from,
                     until: Some(silence.until),
@@ -118,7 +118,7 @@ impl App {
         Ok(all)
     }
 
-    fn coming_schedules(&self, who: &Who, now: Timestamp, until: Timestamp) -> Vec<Planned> {
+    fn coming_schedules(&self, who: &Who, now: Timestamp, until: Timestamp) -> Vec<CalendarEntry> {
         let clusters = self.clusters.names();
         let context = Context { clusters: &clusters, ..Context::default() };
         let mut all = Vec::new();
@@ -137,7 +137,7 @@ impl App {
                 times.truncate(1);
                 text.push_str(" (and often after that)");
             }
-            all.extend(times.into_iter().map(|from| Planned {
+            all.extend(times.into_iter().map(|from| CalendarEntry {
                 kind: "schedule",
                 from,
                 until: None,
@@ -151,12 +151,12 @@ impl App {
         all
     }
 
-    fn coming_freezes(&self, who: &Who, now: Timestamp, until: Timestamp) -> Vec<Planned> {
+    fn coming_freezes(&self, who: &Who, now: Timestamp, until: Timestamp) -> Vec<CalendarEntry> {
         let names = self.clusters_for(who, now).0;
         let clusters: BTreeMap<_, _> =
             names.into_iter().map(|name| (name.clone(), self.labels(&name))).collect();
         let windows = self.policy.current().coming_freezes(who, &clusters, now, until);
-        let planned = windows.into_iter().map(|window| Planned {
+        let planned = windows.into_iter().map(|window| CalendarEntry {
             kind: "freeze",
             from: window.from,
             until: Some(window.until),

@@ -15,13 +15,13 @@ use tokio_util::sync::CancellationToken;
 /// How long migrations wait for the database, which may start at the same time as Petrel.
 const STARTS_WITHIN: Duration = Duration::from_secs(120);
 
-pub struct Open {
+pub struct OpenDatabase {
     pub ledger: Ledger,
     /// The private Postgres server, if this process started it.
     private: Option<PrivatePostgres>,
 }
 
-impl Open {
+impl OpenDatabase {
     /// Closes the connections. Stops the private Postgres server if this process started it.
     pub async fn close(self) -> Result<()> {
         self.ledger.close().await;
@@ -34,7 +34,7 @@ impl Open {
 
 /// Connects for `petrel serve`, and waits for the database without a limit. Returns `None` if the
 /// process has to stop before.
-pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Option<Open>> {
+pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Option<OpenDatabase>> {
     let (url, private) = match &database.source {
         DatabaseSource::Url { url, .. } => (url.expose_secret().to_string(), None),
         DatabaseSource::Private(dir) => {
@@ -46,7 +46,7 @@ pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Optio
     let mut wait = Duration::from_millis(50);
     loop {
         let error = match Ledger::connect(&to).await {
-            Ok(ledger) => return Ok(Some(Open { ledger, private })),
+            Ok(ledger) => return Ok(Some(OpenDatabase { ledger, private })),
             Err(error) if error.is_passing() => error,
             Err(error) => return Err(error.into()),
         };
@@ -62,7 +62,7 @@ pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Optio
 
 /// Connects for other subcommands. Fails if the database does not respond. Uses the private
 /// Postgres server of a running `petrel serve`, if there is one.
-pub async fn open_once(database: &Database) -> Result<Open> {
+pub async fn open_once(database: &Database) -> Result<OpenDatabase> {
     let (url, private) = match &database.source {
         DatabaseSource::Url { url, .. } => (url.expose_secret().to_string(), None),
         DatabaseSource::Private(dir) => match start_private(dir).await {
@@ -75,7 +75,7 @@ pub async fn open_once(database: &Database) -> Result<Open> {
     };
     let to = Connect { url, connections: database.connections.min(4), keys: keys(database)? };
     let ledger = Ledger::connect(&to).await?;
-    Ok(Open { ledger, private })
+    Ok(OpenDatabase { ledger, private })
 }
 
 /// Reads the keys from the key file. A private database stores them in its own folder, where the

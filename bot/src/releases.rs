@@ -21,7 +21,7 @@ const AT_ONCE: usize = 8;
 const MOST_TROUBLES: usize = 10;
 
 #[derive(Default)]
-pub struct Asked<'a> {
+pub struct ReleaseFilter<'a> {
     pub cluster: Option<&'a str>,
     pub namespace: Option<&'a str>,
     pub name: Option<&'a str>,
@@ -29,13 +29,13 @@ pub struct Asked<'a> {
 }
 
 pub struct Releases {
-    pub found: Vec<Found>,
+    pub found: Vec<InstalledRelease>,
     pub guard: Guard,
     /// The reasons why the releases of some clusters are missing.
     pub troubles: Vec<String>,
 }
 
-pub struct Found {
+pub struct InstalledRelease {
     pub cluster: Cluster,
     /// The revisions of the release, newest first.
     pub history: Vec<Revision>,
@@ -58,7 +58,12 @@ pub fn access(cluster: &str, namespace: Option<&str>) -> Access {
 }
 
 /// Finds releases on the clusters that this person may read.
-pub async fn find(app: &App, who: &Who, asked: &Asked<'_>, now: Timestamp) -> Result<Releases, Refusal> {
+pub async fn find(
+    app: &App,
+    who: &Who,
+    asked: &ReleaseFilter<'_>,
+    now: Timestamp,
+) -> Result<Releases, Refusal> {
     let clusters = match asked.cluster {
         Some(cluster) => {
             app.cluster_for(who, &access(cluster, asked.namespace), now)?;
@@ -71,7 +76,7 @@ pub async fn find(app: &App, who: &Who, asked: &Asked<'_>, now: Timestamp) -> Re
         }
     };
     let guard = Guard::all(clusters.iter().map(|cluster| access(cluster, asked.namespace).into()));
-    let mut reading: Vec<BoxFuture<'_, Result<Vec<Found>, String>>> = Vec::new();
+    let mut reading: Vec<BoxFuture<'_, Result<Vec<InstalledRelease>, String>>> = Vec::new();
     for cluster in &clusters {
         reading.push(Box::pin(async move {
             let read = async {
@@ -99,9 +104,9 @@ async fn on_cluster(
     app: &App,
     who: &Who,
     cluster: &Cluster,
-    asked: &Asked<'_>,
+    asked: &ReleaseFilter<'_>,
     now: Timestamp,
-) -> Result<Vec<Found>, ClusterError> {
+) -> Result<Vec<InstalledRelease>, ClusterError> {
     let revisions = helm::revisions(cluster, asked.namespace, asked.name).await?;
     let releases: Vec<Vec<Revision>> =
         revisions.chunk_by(Revision::is_same_release).take(MOST).map(<[Revision]>::to_vec).collect();
@@ -112,7 +117,7 @@ async fn on_cluster(
             Some(content) => Some(health(app, who, cluster, &history[0].namespace, content, now).await),
             None => None,
         };
-        Found { cluster: cluster.clone(), history, content, health }
+        InstalledRelease { cluster: cluster.clone(), history, content, health }
     });
     Ok(stream::iter(read).buffered(AT_ONCE).collect().await)
 }
@@ -144,9 +149,9 @@ async fn health(
     Health { is_good: false, text }
 }
 
-pub fn table(found: &[Found]) -> Table {
+pub fn table(found: &[InstalledRelease]) -> Table {
     let with_health = found.iter().any(|one| one.health.is_some());
-    let row = |one: &Found| {
+    let row = |one: &InstalledRelease| {
         let (newest, content) = (&one.history[0], one.content.as_ref());
         let app_version = content.and_then(|content| content.chart.metadata["appVersion"].as_str());
         let mut row = vec![

@@ -46,11 +46,11 @@ pub fn router(app: App) -> axum::Router {
     if app.config.discord.is_some() {
         router = router.merge(discord::router());
     }
-    router.with_state(app).layer(middleware::from_fn(readable)).layer(log).layer(CatchPanicLayer::new())
+    router.with_state(app).layer(middleware::from_fn(reject_nul)).layer(log).layer(CatchPanicLayer::new())
 }
 
 /// Refuses URLs with a null character, which the database cannot store.
-async fn readable(request: Request, next: Next) -> Response {
+async fn reject_nul(request: Request, next: Next) -> Response {
     match request.uri().to_string().contains("%00") {
         true => (StatusCode::BAD_REQUEST, "the address contains the character NUL").into_response(),
         false => next.run(request).await,
@@ -154,7 +154,7 @@ pub async fn serve(config: Config) -> Result<()> {
 /// text.
 async fn bind(listen: SocketAddr, table: &str) -> Result<TcpListener> {
     let bound = TcpListener::bind(listen).await;
-    bound.with_context(|| format!("cannot listen on {listen}; set another address with {table} listen"))
+    bound.with_context(|| format!("cannot listen on {listen}; change `listen` below {table} in petrel.toml"))
 }
 
 /// Loads the policy file, and adds the external compliance check if there is one.

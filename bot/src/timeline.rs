@@ -38,7 +38,7 @@ const WAITING: &str = "waiting";
 
 /// The subject of a timeline: an object, a namespace or a cluster.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Subject {
+pub struct TimelineSubject {
     pub cluster: String,
     /// The namespace. `None` for nodes and for a whole cluster.
     pub namespace: Option<String>,
@@ -80,19 +80,19 @@ impl Moment {
     }
 }
 
-impl Subject {
+impl TimelineSubject {
     /// Returns the subject for a target. The target `Namespace` means all objects in it.
-    pub fn of(target: &Target) -> Subject {
+    pub fn of(target: &Target) -> TimelineSubject {
         let Target { cluster, namespace, kind, name, .. } = target.clone();
         match kind.as_str() {
-            "Namespace" => Subject { cluster, namespace: Some(name), object: None },
-            _ => Subject { cluster, namespace, object: Some((kind, name)) },
+            "Namespace" => TimelineSubject { cluster, namespace: Some(name), object: None },
+            _ => TimelineSubject { cluster, namespace, object: Some((kind, name)) },
         }
     }
 
     /// Returns the subject of an incident, or `None` if its alerts name neither a workload nor a
     /// node.
-    pub fn of_incident(group: &Group) -> Option<Subject> {
+    pub fn of_incident(group: &Group) -> Option<TimelineSubject> {
         let (namespace, object) = match group {
             Group::Workload { namespace, workload, .. } => {
                 (namespace.clone(), (workload.kind.clone(), workload.name.clone()))
@@ -100,12 +100,12 @@ impl Subject {
             Group::Node { node, .. } => (None, ("Node".to_string(), node.clone())),
             Group::Name { .. } => return None,
         };
-        Some(Subject { cluster: group.cluster()?.into(), namespace, object: Some(object) })
+        Some(TimelineSubject { cluster: group.cluster()?.into(), namespace, object: Some(object) })
     }
 
     pub fn has(&self, group: &Group) -> bool {
         match &self.object {
-            Some(_) => Subject::of_incident(group).as_ref() == Some(self),
+            Some(_) => TimelineSubject::of_incident(group).as_ref() == Some(self),
             None => {
                 let is_here = self.namespace.is_none() || group.namespace() == self.namespace.as_deref();
                 group.cluster() == Some(&self.cluster) && is_here
@@ -134,7 +134,7 @@ impl App {
     pub async fn timeline_for(
         &self,
         who: &Who,
-        subject: &Subject,
+        subject: &TimelineSubject,
         since: Timestamp,
         now: Timestamp,
     ) -> Result<Vec<Moment>, LedgerError> {
@@ -166,7 +166,9 @@ impl App {
 /// Returns the newest changes in the hour before an incident and the newest changes since its
 /// start, for its card. Omits fixes by rules, which the card shows elsewhere.
 pub async fn around(ledger: &Ledger, incident: &Incident) -> Result<(Vec<Moment>, Vec<Moment>), LedgerError> {
-    let Some(subject) = Subject::of_incident(&incident.group) else { return Ok((Vec::new(), Vec::new())) };
+    let Some(subject) = TimelineSubject::of_incident(&incident.group) else {
+        return Ok((Vec::new(), Vec::new()));
+    };
     let (began, ended) = (incident.times.began, incident.ended_at().unwrap_or(Timestamp::MAX));
     let mut found = changes(ledger, &subject, began - BEFORE).await?;
     let is_fix = |moment: &Moment| {
@@ -183,16 +185,20 @@ pub async fn around(ledger: &Ledger, incident: &Incident) -> Result<(Vec<Moment>
 
 /// The ConfigMaps and nodes that a workload depends on.
 #[derive(Default)]
-struct Parts {
+struct Dependencies {
     config_maps: Vec<String>,
     /// The nodes on which the workload's pods run or ran.
     nodes: BTreeSet<String>,
 }
 
-async fn parts(ledger: &Ledger, subject: &Subject, since: Timestamp) -> Result<Parts, LedgerError> {
-    let Some((kind, name)) = &subject.object else { return Ok(Parts::default()) };
+async fn parts(
+    ledger: &Ledger,
+    subject: &TimelineSubject,
+    since: Timestamp,
+) -> Result<Dependencies, LedgerError> {
+    let Some((kind, name)) = &subject.object else { return Ok(Dependencies::default()) };
     if kind == "Node" {
-        return Ok(Parts { nodes: [name.clone()].into(), ..Parts::default() });
+        return Ok(Dependencies { nodes: [name.clone()].into(), ..Dependencies::default() });
     }
     let all = InventoryFilter {
         clusters: vec![subject.cluster.clone()],
@@ -205,15 +211,19 @@ async fn parts(ledger: &Ledger, subject: &Subject, since: Timestamp) -> Result<P
     let pods =
         InventoryFilter { kinds: vec!["Pod".into()], owner: Some(format!("{kind}/{name}")), ..all.clone() };
     let (own, pods) = futures::try_join!(ledger.inventory(&own), ledger.inventory(&pods))?;
-    Ok(Parts {
+    Ok(Dependencies {
         config_maps: own.into_iter().flat_map(|object| object.details.config_maps).collect(),
         nodes: pods.into_iter().filter_map(|pod| pod.details.node).take(MOST_NODES).collect(),
     })
 }
 
 /// Returns requests, configuration changes by other tools, and changes of nodes.
-async fn changes(ledger: &Ledger, subject: &Subject, since: Timestamp) -> Result<Vec<Moment>, LedgerError> {
-    let Parts { config_maps, nodes } = parts(ledger, subject, since).await?;
+async fn changes(
+    ledger: &Ledger,
+    subject: &TimelineSubject,
+    since: Timestamp,
+) -> Result<Vec<Moment>, LedgerError> {
+    let Dependencies { config_maps, nodes } = parts(ledger, subject, since).await?;
     let all = VersionFilter {
         cluster: subject.cluster.clone(),
         namespace: subject.namespace.clone(),
@@ -274,7 +284,7 @@ async fn changes(ledger: &Ledger, subject: &Subject, since: Timestamp) -> Result
         let text = if is_subject { changes } else { format!("{} {}: {changes}", target.kind, target.name) };
         found.push(Moment {
             by: Some(version.manager).filter(|manager| !manager.is_empty()),
-            link: page(&target).filter(|_| !is_subject),
+            link: address::target(&target).filter(|_| !is_subject),
             read: Some(target.clone()),
             is_release,
             ..Moment::new(version.at, text, Access::describe(&target).into())
@@ -298,7 +308,11 @@ fn in_one_line(changes: &[String]) -> String {
 }
 
 /// Returns incidents, events and new log messages of the subject.
-async fn symptoms(ledger: &Ledger, subject: &Subject, since: Timestamp) -> Result<Vec<Moment>, LedgerError> {
+async fn symptoms(
+    ledger: &Ledger,
+    subject: &TimelineSubject,
+    since: Timestamp,
+) -> Result<Vec<Moment>, LedgerError> {
     let incidents = ledger.incidents(false, READ).await?;
     let incidents = incidents.iter().map(|(incident, _)| incident);
     let here = incidents.filter(|one| one.times.detected >= since && subject.has(&one.group));
@@ -318,7 +332,7 @@ async fn symptoms(ledger: &Ledger, subject: &Subject, since: Timestamp) -> Resul
 /// Returns log messages that the workload has never written before.
 async fn new_messages(
     ledger: &Ledger,
-    subject: &Subject,
+    subject: &TimelineSubject,
     since: Timestamp,
 ) -> Result<Vec<Moment>, LedgerError> {
     let (Some(namespace), Some((kind, name))) = (&subject.namespace, &subject.object) else {
@@ -335,7 +349,7 @@ async fn new_messages(
     Ok(known.new_since(since).into_iter().take(MOST_MESSAGES).map(moment).collect())
 }
 
-fn search(subject: &Subject, namespace: Option<&str>, since: Timestamp) -> EventSearch {
+fn search(subject: &TimelineSubject, namespace: Option<&str>, since: Timestamp) -> EventSearch {
     let namespace = namespace.map(String::from);
     EventSearch { namespace, important: true, ..EventSearch::of(&subject.cluster, since, READ) }
 }
@@ -405,10 +419,6 @@ fn of_events(events: Vec<ClusterEvent>) -> Vec<Moment> {
         }
     };
     newest.into_values().map(moment).collect()
-}
-
-fn page(target: &Target) -> Option<String> {
-    address::object(&target.cluster, target.namespace.as_deref(), &target.kind, &target.name)
 }
 
 #[cfg(test)]

@@ -376,7 +376,10 @@ async fn planning_a_change_reveals_nothing_to_a_person_who_may_not_read_the_targ
         let shown = call(&ann, "ann", "/api/v1/ask", Some(body.clone())).await.text;
         assert!(shown.contains(MARKER), "{line}: {shown}");
         for answer in [eve.say(line).await.text, call(&eve, "eve", "/api/v1/ask", Some(body)).await.text] {
-            assert!(answer.contains("You may not change what you may not describe"), "{line}: {answer}");
+            assert!(
+                answer.contains("To change this object, you need permission to describe it"),
+                "{line}: {answer}"
+            );
             assert!(!answer.contains(MARKER), "{line}: {answer}");
         }
     }

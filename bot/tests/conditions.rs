@@ -9,7 +9,7 @@ use heal::intake::{Context, Scope, alertmanager};
 use heal::language::ast::Condition;
 use heal::language::parse;
 use heal::react::{Owners, condition, fold, reconciler};
-use heal::rules::{Answer, Outcome};
+use heal::rules::{ConditionResult, Outcome};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{testing::eventually, *};
 use practice::{Executed, Practice, PracticeConfig};
@@ -82,7 +82,7 @@ impl Environment {
         Environment { event: event(), app, practice, folder }
     }
 
-    async fn ask(&self, written: &str) -> Answer {
+    async fn ask(&self, written: &str) -> ConditionResult {
         condition::answer(&self.app.healer, &condition(written), &self.event).await
     }
 
@@ -135,7 +135,7 @@ async fn a_command_runs_in_a_pod_of_the_workload_and_its_output_is_not_in_the_au
         }
     });
     let full = r#"exec in pod(workload) "df -h '/da ta'" -> parse("Use%: ([0-9]+)%") > 95"#;
-    assert_eq!(env.ask(full).await, Answer { outcome: Outcome::Yes, why: "the value is 97".into() });
+    assert_eq!(env.ask(full).await, ConditionResult { outcome: Outcome::Yes, why: "the value is 97".into() });
     let exec = seen.lock().unwrap()[0].clone();
     assert!(exec.pod.starts_with("checkout-"), "{exec:?}");
     assert_eq!(exec.command, ["df", "-h", "/da ta"]);

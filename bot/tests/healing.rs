@@ -2,8 +2,8 @@
 
 use crate::environment;
 use actions::{
-    owner::Home,
-    watcher::{Change, Problem, ProblemKey, ProblemKind},
+    owner::PodPlacement,
+    watcher::{Problem, ProblemChange, ProblemKey, ProblemKind},
 };
 use bot::{
     app::App,
@@ -292,9 +292,9 @@ async fn report_problem(env: &Environment, epoch: i64) {
         object: "cart-1".into(),
         part: "app".into(),
     };
-    let home = Home { workload: Some(("Deployment".into(), "cart".into())), node: None };
+    let home = PodPlacement { workload: Some(("Deployment".into(), "cart".into())), node: None };
     let problem = Problem { key, since: env.now, message: "not found".into(), home };
-    let event = kubernetes::event("gone", &Change::Began(problem), epoch, env.now);
+    let event = kubernetes::event("gone", &ProblemChange::Began(problem), epoch, env.now);
     let fresh =
         env.app.ledger.receive_events("kubernetes/gone", &[kubernetes::new_event(event)], env.now).await;
     assert_eq!(fresh.unwrap(), 1, "epoch {epoch}");

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use ledger::event::{Event, Fingerprint, Origin, Severity, State, Subject, Workload};
-use ledger::incident::{Alert, Group, Handling, Incident, file};
+use ledger::incident::{Alert, Group, Handling, Incident, assign_to_incident};
 use ledger::private::{PrivatePostgres, test_dir, test_keys};
 pub use ledger::testing::*;
 use ledger::{ChatEvent::Line, *};
@@ -101,7 +101,8 @@ pub fn firing(name: &str) -> Event {
 pub fn opened(name: &str) -> (Incident, Alert) {
     let event = firing(name);
     let (alert, change) = Alert::first(&event, NOW);
-    let (alert, incident) = file(alert, change, None, Group::of(&event), IncidentId::new(), NOW);
+    let (alert, incident) =
+        assign_to_incident(alert, change, None, Group::of(&event), IncidentId::new(), NOW);
     (incident.expect("an incident"), alert)
 }
 

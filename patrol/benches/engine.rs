@@ -5,7 +5,7 @@ mod workload;
 
 use jiff::Timestamp;
 use patrol::{
-    engine::{Engine, Framing, Input, LONGEST, Log, Next, Rules},
+    engine::{AfterInput, Engine, Framing, Input, LONGEST, Log, Rules},
     rule::{Rule, Source, When},
 };
 use std::{
@@ -76,7 +76,7 @@ impl Reader {
         let (mut from, now, mut found) = (0, Timestamp::now(), Vec::new());
         while from < bytes.len() {
             let end = bytes.len().min(from + 4 * LONGEST);
-            let next = if end == bytes.len() { Next::Quiet } else { Next::More };
+            let next = if end == bytes.len() { AfterInput::Quiet } else { AfterInput::More };
             let input = Input {
                 bytes: &bytes[from..end],
                 framing: Framing::Lines,

@@ -27,7 +27,7 @@ pub struct Groups {
 
 /// The pattern that a message belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum PatternMatch {
     Known(usize),
     New(usize),
     /// The message has no pattern, because there are too many.
@@ -36,11 +36,11 @@ pub enum Place {
 
 impl Groups {
     /// Finds the pattern of a message, or adds a new one.
-    pub fn place(&mut self, message: &[u8]) -> Place {
+    pub fn place(&mut self, message: &[u8]) -> PatternMatch {
         let line = &message[..memchr(b'\n', message).unwrap_or(message.len())];
         let shape = shape(line);
         if let Some(known) = self.shapes.get(&shape) {
-            return known.map_or(Place::None, |at| Place::Known(at.into()));
+            return known.map_or(PatternMatch::None, |at| PatternMatch::Known(at.into()));
         }
         let place = self.add(pattern(&String::from_utf8_lossy(line)));
         if self.shapes.len() == SHAPES {
@@ -49,23 +49,23 @@ impl Groups {
         self.shapes.insert(
             shape,
             match place {
-                Place::Known(at) | Place::New(at) => u8::try_from(at).ok(),
-                Place::None => None,
+                PatternMatch::Known(at) | PatternMatch::New(at) => u8::try_from(at).ok(),
+                PatternMatch::None => None,
             },
         );
         place
     }
 
-    fn add(&mut self, message: String) -> Place {
+    fn add(&mut self, message: String) -> PatternMatch {
         match nearest(self.patterns.iter().map(String::as_str), &message) {
             Some(at) => {
                 merge(&mut self.patterns[at], &message);
-                Place::Known(at)
+                PatternMatch::Known(at)
             }
-            None if self.is_full() => Place::None,
+            None if self.is_full() => PatternMatch::None,
             None => {
                 self.patterns.push(message);
-                Place::New(self.patterns.len() - 1)
+                PatternMatch::New(self.patterns.len() - 1)
             }
         }
     }
@@ -149,15 +149,15 @@ mod tests {
     fn messages_that_differ_in_numbers_and_names_have_one_pattern() {
         let mut groups = Groups::default();
         let mut place = |message: &str| groups.place(message.as_bytes());
-        assert_eq!(place("order 17 of ann placed in 3ms"), Place::New(0));
-        assert_eq!(place("order 18 of ann placed in 12ms"), Place::Known(0));
-        assert_eq!(place("order 19 of bob placed in 1ms"), Place::Known(0));
-        assert_eq!(place("cannot reach the database"), Place::New(1));
-        assert_eq!(place("2026-01-31 12:00:00 user=ann retry=3 timeout"), Place::New(2));
-        assert_eq!(place("2026-01-31 12:00:01 user=bob retry=4 timeout"), Place::Known(2));
+        assert_eq!(place("order 17 of ann placed in 3ms"), PatternMatch::New(0));
+        assert_eq!(place("order 18 of ann placed in 12ms"), PatternMatch::Known(0));
+        assert_eq!(place("order 19 of bob placed in 1ms"), PatternMatch::Known(0));
+        assert_eq!(place("cannot reach the database"), PatternMatch::New(1));
+        assert_eq!(place("2026-01-31 12:00:00 user=ann retry=3 timeout"), PatternMatch::New(2));
+        assert_eq!(place("2026-01-31 12:00:01 user=bob retry=4 timeout"), PatternMatch::Known(2));
         assert_eq!(
             place("cannot reach the database\n  at main.rs"),
-            Place::Known(1),
+            PatternMatch::Known(1),
             "only the first line counts"
         );
         let texts: Vec<&str> = (0..3).map(|at| groups.text(at)).collect();
@@ -174,7 +174,7 @@ mod tests {
             let word: String = number.to_string().bytes().map(|digit| char::from(digit + 49)).collect();
             groups.place(format!("{word} {word}").as_bytes());
         }
-        assert_eq!((groups.patterns.len(), groups.place(b"one more")), (MOST, Place::None));
+        assert_eq!((groups.patterns.len(), groups.place(b"one more")), (MOST, PatternMatch::None));
         assert!(groups.shapes.len() <= SHAPES);
     }
 }

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 use patrol::{
-    engine::{Engine, Framing, Input, LONGEST, Log, Next, Rules},
+    engine::{AfterInput, Engine, Framing, Input, LONGEST, Log, Rules},
     report::{Finding, NEW_ERROR, NEW_WARNING},
     rule::{After, Operator, Rule, Source, Test, Value, When},
 };
@@ -61,7 +61,7 @@ impl Reading {
         }
     }
 
-    fn pass(&mut self, text: &[u8], next: Next, now: Timestamp) -> usize {
+    fn pass(&mut self, text: &[u8], next: AfterInput, now: Timestamp) -> usize {
         let input = Input { bytes: text, framing: self.framing, file: 1, offset: self.offset, next, now };
         let done = self.engine.read(&mut self.log, input, &mut self.found);
         self.offset += done as u64;
@@ -74,7 +74,7 @@ impl Reading {
         let mut from = 0;
         while from < text.len() {
             let end = text.len().min(from + 4 * LONGEST);
-            let next = if end == text.len() { Next::Quiet } else { Next::More };
+            let next = if end == text.len() { AfterInput::Quiet } else { AfterInput::More };
             let done = self.pass(&text[from..end], next, at(0));
             assert!(done > 0);
             from += done;
@@ -83,7 +83,7 @@ impl Reading {
 
     /// Reads a complete text, and returns the findings.
     fn read(&mut self, text: &str, now: Timestamp) -> Vec<Finding> {
-        assert_eq!(self.pass(text.as_bytes(), Next::Quiet, now), text.len());
+        assert_eq!(self.pass(text.as_bytes(), AfterInput::Quiet, now), text.len());
         std::mem::take(&mut self.found)
     }
 
@@ -279,8 +279,8 @@ fn new_messages_are_found_after_a_log_had_too_many_different_ones() {
 #[test]
 fn a_long_line_without_an_end_does_not_hide_the_first_line_of_the_next_file() {
     let mut log = Reading::new(&[rule("x", "needle")]);
-    log.pass("x".repeat(2 * LONGEST).as_bytes(), Next::More, at(0));
-    log.pass(b"x", Next::End, at(0));
+    log.pass("x".repeat(2 * LONGEST).as_bytes(), AfterInput::More, at(0));
+    log.pass(b"x", AfterInput::End, at(0));
     assert_eq!(log.read("needle\n", at(0)).len(), 1);
 }
 
@@ -304,17 +304,17 @@ proptest! {
         let rules = [Rule { report: seen(2, 60, &[]), ..rule("x", "needle") }];
         let (mut whole, mut parts) = (Reading::new(&rules), Reading::new(&rules));
         (whole.framing, parts.framing) = (framing, framing);
-        whole.pass(&text, Next::Quiet, at(0));
+        whole.pass(&text, AfterInput::Quiet, at(0));
         let mut cuts: Vec<usize> = cuts.into_iter().filter(|cut| *cut < text.len()).collect();
         cuts.sort_unstable();
         let mut from = 0;
         for cut in cuts.into_iter().filter(|cut| *cut > 0) {
-            from += parts.pass(&text[from..cut.max(from)], Next::More, at(0));
+            from += parts.pass(&text[from..cut.max(from)], AfterInput::More, at(0));
             // Store and load the state of the log, as after a restart.
             let memory = serde_json::from_str(&serde_json::to_string(&parts.log.memory).unwrap()).unwrap();
             parts.log = Log::new("a", Source::new(), memory, Timestamp::MIN);
         }
-        parts.pass(&text[from..], Next::Quiet, at(0));
+        parts.pass(&text[from..], AfterInput::Quiet, at(0));
         let ids = |found: &[Finding]| found.iter().map(|finding| finding.id.clone()).collect::<Vec<_>>();
         prop_assert_eq!(ids(&whole.found), ids(&parts.found));
     }

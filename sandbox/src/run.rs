@@ -6,7 +6,7 @@ use crate::enter::OUTER;
 use crate::layer::{Layer, LayerState};
 use crate::limits::Limits;
 use crate::outcome::{Ended, Output, RunReport};
-use crate::wire::{Job, Message, SetupReport};
+use crate::wire::{Job, ProcessReport, SetupReport};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::io;
@@ -233,10 +233,10 @@ fn parse_messages(messages: &[u8]) -> Option<(SetupReport, Ended)> {
     let (mut setup, mut ended) = (None, None);
     for line in messages.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
         match serde_json::from_slice(line).ok()? {
-            Message::Prepared(value) => setup = Some(value),
-            Message::Ended(value) => ended = Some(value),
+            ProcessReport::Prepared(value) => setup = Some(value),
+            ProcessReport::Ended(value) => ended = Some(value),
             // The caller closes the socket early only if there is too much output.
-            Message::Aborted => ended = Some(Ended::Output),
+            ProcessReport::Aborted => ended = Some(Ended::Output),
         }
     }
     Some((setup?, ended?))

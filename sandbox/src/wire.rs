@@ -30,7 +30,7 @@ pub struct SetupReport {
 
 /// What the outer process reports to the caller.
 #[derive(Serialize, Deserialize)]
-pub enum Message {
+pub enum ProcessReport {
     /// The setup has finished. Contains the active layers.
     Prepared(SetupReport),
     Ended(Ended),

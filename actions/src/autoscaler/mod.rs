@@ -6,5 +6,7 @@ mod question;
 mod spec;
 
 pub(crate) use floors::{FLOORS, Floors};
-pub(crate) use question::{NoStudy, Outlook, RESOURCE, Study, Wish, outlook, points, ready_after, study};
+pub(crate) use question::{
+    LoadForecast, NoStudy, RESOURCE, Study, Wish, outlook, points, ready_after, study,
+};
 pub(crate) use spec::{PREVIOUS, autoscaler, by_forecast, changed, measured, of_workload, previous, written};

@@ -91,7 +91,7 @@ pub(crate) async fn study(
             }
         }
     };
-    let asked = Asked { prometheus, workload, wish };
+    let asked = ProposalInput { prometheus, workload, wish };
     let (load, relation, warnings) = asked.load().await?;
     let replicas = asked.replicas().await?.unwrap_or_else(|| wanted(object));
     let (request, burst) = size(object).map_err(NoStudy::Invalid)?;
@@ -119,7 +119,7 @@ pub(crate) async fn study(
 }
 
 /// The load forecast behind an autoscaler proposal.
-pub(crate) struct Outlook {
+pub(crate) struct LoadForecast {
     /// The measured load, in cores.
     pub series: Series,
     pub forecast: Forecast,
@@ -135,8 +135,8 @@ pub(crate) async fn outlook(
     workload: &ObjectRef,
     object: &Value,
     wish: &Wish,
-) -> Result<Option<Outlook>, NoStudy> {
-    let asked = Asked { prometheus: cluster.prometheus()?, workload, wish };
+) -> Result<Option<LoadForecast>, NoStudy> {
+    let asked = ProposalInput { prometheus: cluster.prometheus()?, workload, wish };
     let (load, relation, _) = asked.load().await?;
     let (request, _) = size(object).map_err(NoStudy::Invalid)?;
     let (_, step) = asked.range();
@@ -144,7 +144,7 @@ pub(crate) async fn outlook(
     let worked = tokio::task::spawn_blocking(move || {
         let series = relation.demand(&load);
         let forecast = forecast::forecast(&series, &Options::horizon(steps)).ok()?;
-        Some(Outlook { series, forecast, relation, request })
+        Some(LoadForecast { series, forecast, relation, request })
     });
     worked.await.map_err(|_| {
         NoStudy::Invalid("Petrel failed to compute the forecast; please report this as a bug".into())
@@ -172,13 +172,13 @@ fn scope(workload: &ObjectRef) -> Scope<'_> {
     }
 }
 
-struct Asked<'a> {
+struct ProposalInput<'a> {
     prometheus: &'a Prometheus,
     workload: &'a ObjectRef,
     wish: &'a Wish,
 }
 
-impl Asked<'_> {
+impl ProposalInput<'_> {
     fn range(&self) -> (Range, Duration) {
         let (length, step) = resolution(self.wish.horizon);
         (Range::before(self.wish.at - SETTLED, length, step), step)

@@ -3,7 +3,7 @@
 use super::floors::{FLOORS, Floors};
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
-use forecast::capacity::replay::{Autoscaler, Change, Policy, Rules, Select};
+use forecast::capacity::replay::{Autoscaler, Policy, Rules, ScalingAmount, Select};
 use ledger::ObjectRef;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -82,8 +82,8 @@ fn rules(behavior: &Value, usual: Rules) -> Rules {
 fn policy(policy: &Value) -> Option<Policy> {
     let value = policy["value"].as_u64().and_then(|value| u32::try_from(value).ok())?;
     let change = match policy["type"].as_str()? {
-        "Pods" => Change::Pods(value),
-        "Percent" => Change::Percent(value),
+        "Pods" => ScalingAmount::Pods(value),
+        "Percent" => ScalingAmount::Percent(value),
         _ => return None,
     };
     Some(Policy { change, period: Duration::from_secs(policy["periodSeconds"].as_u64()?) })
@@ -148,7 +148,7 @@ mod tests {
             "cpu",
         )
         .unwrap();
-        let policy = Policy { change: Change::Pods(2), period: Duration::from_secs(120) };
+        let policy = Policy { change: ScalingAmount::Pods(2), period: Duration::from_secs(120) };
         assert_eq!(
             read.down,
             Rules { window: Duration::from_secs(60), policies: vec![policy], select: Select::Min }

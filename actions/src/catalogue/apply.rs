@@ -95,7 +95,7 @@ impl Action for Apply {
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
-        Box::pin(while_it_moves(move || plan(context)))
+        Box::pin(retry_on_conflict(move || plan(context)))
     }
 }
 
@@ -112,7 +112,7 @@ pub(super) fn label(object: &ObjectRef, namespace: Option<&str>) -> String {
 }
 
 /// An object that the file creates or changes.
-pub(super) struct Change {
+pub(super) struct ObjectChange {
     /// Reference to the object. It has a uid if the object exists.
     pub object: ObjectRef,
     /// The current object. `None` if it does not exist.
@@ -149,7 +149,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let (mut steps, mut undo, mut prior, mut diffs) = (Vec::new(), Vec::new(), Map::new(), String::new());
     let (mut blast, mut verify) = (Blast::default(), Verify { conditions: Vec::new(), within_s: PATIENCE_S });
     for change in &changes {
-        let Change { object, before, after, body } = change;
+        let ObjectChange { object, before, after, body } = change;
         let (named, body) = (label(object, Some(&context.target.name)), body.clone());
         let lines = match before {
             None => {
@@ -173,13 +173,13 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     steps.extend(unblock(&verify.conditions));
     undo.reverse();
-    let is_new = |change: &&Change| change.before.is_none();
+    let is_new = |change: &&ObjectChange| change.before.is_none();
     let new = changes.iter().filter(is_new).count();
-    let replaces_pods = |change: &Change| {
+    let replaces_pods = |change: &ObjectChange| {
         let template = |object: &Value| object.pointer("/spec/template").cloned();
         change.before.as_ref().is_some_and(|before| template(before) != template(&change.after))
     };
-    let is_high = |change: &Change| {
+    let is_high = |change: &ObjectChange| {
         POWERFUL.contains(&change.object.kind.as_str())
             || replaces_pods(change)
             || takes_node(change).is_some()
@@ -201,18 +201,22 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 }
 
 /// Returns a warning if pods get more access to their node than before.
-pub(super) fn takes_node(change: &Change) -> Option<String> {
+pub(super) fn takes_node(change: &ObjectChange) -> Option<String> {
     let known = change.before.as_ref().map(node_access).unwrap_or_default();
     let access: Vec<String> =
         node_access(&change.after).into_iter().filter(|one| !known.contains(one)).collect();
-    let Change { object, .. } = change;
+    let ObjectChange { object, .. } = change;
     (!access.is_empty())
         .then(|| format!("{} {} can take over its node: {}", object.kind, object.name, access.join(", ")))
 }
 
 /// Tries to apply one object with a dry run. `made` lists the namespaces that the file creates.
 /// Returns `None` if the object already has these values.
-async fn attempt(context: PlanContext<'_>, manifest: &Value, made: &[String]) -> Result<Option<Change>> {
+async fn attempt(
+    context: PlanContext<'_>,
+    manifest: &Value,
+    made: &[String],
+) -> Result<Option<ObjectChange>> {
     let (version, kind, name) =
         (text(manifest, "/apiVersion"), text(manifest, "/kind"), text(manifest, "/metadata/name"));
     let served = context.cluster.kind_in(&version, &kind).await?;
@@ -236,24 +240,24 @@ async fn attempt(context: PlanContext<'_>, manifest: &Value, made: &[String]) ->
             }
             (tried, _) => drop(tried?),
         }
-        return Ok(Some(Change { object, before: None, after: body.clone(), body }));
+        return Ok(Some(ObjectChange { object, before: None, after: body.clone(), body }));
     };
     object.uid = Some(text(&before, "/metadata/uid"));
     let mut trial = body.clone();
     trial["metadata"]["resourceVersion"] = before["metadata"]["resourceVersion"].clone();
     let after = context.cluster.patch(&object, PatchKind::Apply, &trial, true).await?;
     let is_same = configured(&before) == configured(&after);
-    Ok((!is_same).then_some(Change { object, before: Some(before), after, body }))
+    Ok((!is_same).then_some(ObjectChange { object, before: Some(before), after, body }))
 }
 
 /// Adds the pods that a workload replaces, and the conditions for the end of its rollout.
 pub(super) async fn rollout(
     context: &PlanContext<'_>,
-    change: &Change,
+    change: &ObjectChange,
     blast: &mut Blast,
     verify: &mut Verify,
 ) -> Result<()> {
-    let Change { object: reference, before, after, .. } = change;
+    let ObjectChange { object: reference, before, after, .. } = change;
     let is_same = before.as_ref().is_some_and(|before| before["spec"] == after["spec"]);
     if is_same || !WORKLOADS.contains(&reference.kind.as_str()) {
         return Ok(());
@@ -282,8 +286,8 @@ pub(super) async fn rollout(
 }
 
 /// Returns a summary such as `apply Service web, Deployment web and 2 more`.
-fn summary(changes: &[Change]) -> String {
-    let named = |change: &Change| format!("{} {}", change.object.kind, change.object.name);
+fn summary(changes: &[ObjectChange]) -> String {
+    let named = |change: &ObjectChange| format!("{} {}", change.object.kind, change.object.name);
     let mut names: Vec<String> = changes.iter().take(MOST_NAMES).map(named).collect();
     if changes.len() > MOST_NAMES {
         names.push(format!("{} more", changes.len() - MOST_NAMES));

@@ -3,7 +3,7 @@
 //! Petrel derives everything else from the [`Definition`]: the command with help and completion,
 //! the step in healing rules, the JSON schema of the HTTP API, and the Kubernetes permissions.
 
-use super::parameter::{Parameter, Place};
+use super::parameter::{Parameter, ParameterPosition};
 use crate::cluster::{Resource, Right, Verb, by_word};
 use crate::objects::{Named, accept, listed, split_target};
 use crate::query::selector;
@@ -93,7 +93,7 @@ impl Definition {
 
     /// Returns the command without the options that all commands share.
     pub fn command(&self) -> clap::Command {
-        let arguments = |place: Place| {
+        let arguments = |place: ParameterPosition| {
             self.parameters.iter().filter(move |one| one.place == place).map(Parameter::argument)
         };
         let kinds = listed(self.targets.kinds, " or ");
@@ -104,10 +104,10 @@ impl Definition {
         let target = clap::Arg::new("target").value_name("KIND/NAME").required(true).help(help);
         clap::Command::new(self.name)
             .about(self.about)
-            .args(arguments(Place::BeforeTarget))
+            .args(arguments(ParameterPosition::BeforeTarget))
             .arg(target)
-            .args(arguments(Place::AfterTarget))
-            .args(arguments(Place::Option))
+            .args(arguments(ParameterPosition::AfterTarget))
+            .args(arguments(ParameterPosition::Option))
             .after_help(format!("Example: {}", self.example))
     }
 
@@ -144,15 +144,15 @@ impl Definition {
 
     /// Returns the equivalent command: `scale deployment/checkout 6 -n shop -c prod-eu`.
     pub fn line(&self, target: &Target, parameters: &Value) -> String {
-        let written = |place: Place| {
+        let written = |place: ParameterPosition| {
             let here = self.parameters.iter().filter(move |one| one.place == place);
             here.flat_map(move |one| one.written(&parameters[one.key()]))
         };
         let mut words = vec![self.name.to_string()];
-        words.extend(written(Place::BeforeTarget));
+        words.extend(written(ParameterPosition::BeforeTarget));
         words.push(format!("{}/{}", target.kind.to_ascii_lowercase(), target.name));
-        words.extend(written(Place::AfterTarget));
-        words.extend(written(Place::Option));
+        words.extend(written(ParameterPosition::AfterTarget));
+        words.extend(written(ParameterPosition::Option));
         words.extend(target.namespace.iter().flat_map(|name| ["-n".to_string(), name.clone()]));
         words.extend(["-c".to_string(), target.cluster.clone()]);
         words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ")
@@ -166,11 +166,11 @@ impl Definition {
     }
 
     pub fn file(&self) -> Option<&'static Parameter> {
-        self.parameters.iter().find(|one| one.place == Place::File)
+        self.parameters.iter().find(|one| one.place == ParameterPosition::File)
     }
 
     /// Returns the parameters without the text of attached files, which can contain secrets.
-    pub fn open(&self, parameters: &Value) -> Value {
+    pub fn without_files(&self, parameters: &Value) -> Value {
         let mut open = parameters.clone();
         if let Some(text) = self.file().and_then(|file| open.get_mut(file.key())) {
             *text = format!("({} KB)", text.as_str().unwrap_or_default().len().div_ceil(1024)).into();

@@ -87,8 +87,8 @@ pub fn unblock(conditions: &[Condition]) -> impl Iterator<Item = Step> {
     })
 }
 
-/// Plans again if the object has changed meanwhile. Returns the conflict after a few attempts.
-pub async fn while_it_moves<F, Fut>(attempt: F) -> Result<Plan>
+/// Retries planning if the object changes meanwhile. Fails after a few conflicts.
+pub async fn retry_on_conflict<F, Fut>(attempt: F) -> Result<Plan>
 where
     F: Fn() -> Fut,
     Fut: Future<Output = Result<Plan>>,

@@ -126,7 +126,7 @@ fn is_single(value: &str) -> bool {
 }
 
 /// What a `helm` command does to a release.
-struct Next {
+struct ReleaseChange {
     /// The arguments of the `helm` command.
     command: Vec<String>,
     chart: Value,
@@ -152,7 +152,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         None => None,
     };
     let base = base.map(|(base, _)| base).zip(before.as_ref());
-    let Next { command, chart, after, reads, undo, summary } =
+    let ReleaseChange { command, chart, after, reads, undo, summary } =
         next(&context, &release, &history, base).await?;
 
     let none = Release::default();
@@ -252,7 +252,7 @@ async fn next(
     release: &ObjectRef,
     history: &[(Revision, String)],
     base: Option<(&Revision, &Release)>,
-) -> Result<Next> {
+) -> Result<ReleaseChange> {
     let invalid = |why: String| Err(PlanError::Invalid(why));
     let (name, Some(((newest, _), (base, before)))) = (&release.name, history.first().zip(base)) else {
         return match context.action {
@@ -278,7 +278,7 @@ async fn next(
             };
             Ok(rollback(release, base.number, before, to.0.number, content(context, to).await?))
         }
-        _ => Ok(Next {
+        _ => Ok(ReleaseChange {
             command: vec!["uninstall".into()],
             chart: Value::Null,
             after: None,
@@ -289,12 +289,12 @@ async fn next(
     }
 }
 
-async fn install(context: &PlanContext<'_>, release: &ObjectRef) -> Result<Next> {
+async fn install(context: &PlanContext<'_>, release: &ObjectRef) -> Result<ReleaseChange> {
     let command = vec!["install".to_string()];
     let version = context.parameters["version"].as_str();
     let Rendered { release: after, chart, reads } =
         render(context, release, &command, version, &Value::Null).await?;
-    Ok(Next {
+    Ok(ReleaseChange {
         summary: format!("install {} as release {}", after.chart_name(), release.name),
         command,
         chart,
@@ -309,7 +309,7 @@ async fn upgrade(
     release: &ObjectRef,
     revision: u32,
     before: &Release,
-) -> Result<Next> {
+) -> Result<ReleaseChange> {
     let installed = before.chart.metadata["version"].as_str();
     let version = context.parameters["version"].as_str().or(installed);
     let command = with_force("upgrade", before);
@@ -320,7 +320,7 @@ async fn upgrade(
     let reads = (before.info.status == "deployed").then_some(reads);
     let (from, to) = (before.chart_name(), after.chart_name());
     let change = if from == to { format!("values of {to}") } else { format!("{from} to {to}") };
-    Ok(Next {
+    Ok(ReleaseChange {
         summary: format!("upgrade release {}: {change}", release.name),
         undo: Some(back_to(revision, before)),
         // Reset all values, because the packaged chart already contains them.
@@ -331,8 +331,8 @@ async fn upgrade(
     })
 }
 
-fn rollback(release: &ObjectRef, revision: u32, before: &Release, to: u32, after: Release) -> Next {
-    Next {
+fn rollback(release: &ObjectRef, revision: u32, before: &Release, to: u32, after: Release) -> ReleaseChange {
+    ReleaseChange {
         command: back_to(to, &after),
         chart: Value::Null,
         summary: format!("roll back release {} to revision {to} ({})", release.name, after.chart_name()),

@@ -1,6 +1,6 @@
 //! Describes a change of a Helm release to approvers: differences, pods and warnings.
 
-use super::apply::{Change, POWERFUL, label, rollout, takes_node};
+use super::apply::{ObjectChange, POWERFUL, label, rollout, takes_node};
 use super::change::{merge_patch, three_way};
 use super::prelude::*;
 use crate::cluster::ClusterError;
@@ -53,7 +53,7 @@ pub fn is_shown(action: &str, hook: &Hook, old: &Release, new: &Release) -> bool
 }
 
 /// Returns the objects that change. `old` and `new` are the objects in the manifests.
-pub async fn changes(context: &PlanContext<'_>, old: &Objects, new: &Objects) -> Result<Vec<Change>> {
+pub async fn changes(context: &PlanContext<'_>, old: &Objects, new: &Objects) -> Result<Vec<ObjectChange>> {
     let all: Vec<&ObjectRef> = old.keys().chain(new.keys().filter(|key| !old.contains_key(key))).collect();
     let mut changes = Vec::new();
     for some in all.chunks(AT_ONCE) {
@@ -68,7 +68,7 @@ pub async fn changes(context: &PlanContext<'_>, old: &Objects, new: &Objects) ->
 /// Helm does not check that, and would overwrite or delete objects of other people.
 pub async fn check_hooks(
     context: &PlanContext<'_>,
-    changes: &[Change],
+    changes: &[ObjectChange],
     old: &BTreeSet<ObjectRef>,
     hooks: &mut [Hooked<'_>],
 ) -> Result<()> {
@@ -76,7 +76,7 @@ pub async fn check_hooks(
         let found = try_join_all(some.iter().map(|one| find(context, &one.object))).await?;
         for (Hooked { object, is_foreign, .. }, live) in some.iter_mut().zip(found) {
             // A new version of a chart can turn an object into a hook. The diff shows its deletion.
-            let is_removed = |change: &Change| change.object == *object && change.after.is_null();
+            let is_removed = |change: &ObjectChange| change.object == *object && change.after.is_null();
             let Some(live) = live.filter(|_| !changes.iter().any(is_removed)) else { continue };
             if live["metadata"]["annotations"]["helm.sh/hook"].is_null() {
                 return Err(PlanError::Invalid(format!(
@@ -106,7 +106,7 @@ async fn attempt(
     object: &ObjectRef,
     old: Option<&Value>,
     new: Option<&Value>,
-) -> Result<Option<Change>> {
+) -> Result<Option<ObjectChange>> {
     let live = find(context, object).await?;
     let after = match (&live, new) {
         (None, None) => return Ok(None),
@@ -132,7 +132,7 @@ async fn attempt(
             after
         }
     };
-    Ok(Some(Change { object: object.clone(), before: live, after, body: Value::Null }))
+    Ok(Some(ObjectChange { object: object.clone(), before: live, after, body: Value::Null }))
 }
 
 /// Returns a function that hides the secrets from the values of two releases in an object.
@@ -155,14 +155,14 @@ pub fn without_values(old: &Value, new: &Value) -> impl Fn(&Value) -> Value + us
 /// `shown` comes from [`without_values`].
 pub fn differences(
     namespace: &str,
-    changes: &[Change],
+    changes: &[ObjectChange],
     old_values: &Value,
     new_values: &Value,
     shown: &dyn Fn(&Value) -> Value,
 ) -> String {
     let values = |values: &Value| json!({"values": values});
     let mut all = section("values", &diff(&values(old_values), &values(new_values), true));
-    for Change { object, before, after, .. } in changes {
+    for ObjectChange { object, before, after, .. } in changes {
         let lines = match before {
             None => diff_new(&shown(after)),
             Some(_) if after.is_null() => {
@@ -195,7 +195,7 @@ fn section(name: &str, diff: &str) -> String {
 /// Adds the affected pods, the conditions for success, and warnings.
 pub async fn impact(
     context: &PlanContext<'_>,
-    changes: &[Change],
+    changes: &[ObjectChange],
     hooks: &[Hooked<'_>],
     blast: &mut Blast,
     verify: &mut Verify,
@@ -203,7 +203,7 @@ pub async fn impact(
     let namespace = context.target.namespace.as_deref();
     let mut counts = [(0, "new"), (0, "changed"), (0, "removed")];
     for change in changes {
-        let Change { object, before, after, .. } = change;
+        let ObjectChange { object, before, after, .. } = change;
         let (name, kind) = (label(object, namespace), object.kind.as_str());
         let (at, does) = match before {
             None => (0, "creates"),
@@ -242,7 +242,7 @@ pub async fn impact(
             blast.notes.push(format!("a hook creates {}", label(object, namespace)));
         }
         let created =
-            Change { object: object.clone(), before: None, after: document.clone(), body: Value::Null };
+            ObjectChange { object: object.clone(), before: None, after: document.clone(), body: Value::Null };
         blast.notes.extend(takes_node(&created));
         if *is_foreign {
             let name = label(object, namespace);
@@ -262,7 +262,7 @@ mod tests {
             let with =
                 |data| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "data": data});
             let object = ObjectRef::new("v1", kind, Some("shop"), name);
-            Change {
+            ObjectChange {
                 object,
                 before: before.map(with),
                 after: after.map(with).unwrap_or_default(),

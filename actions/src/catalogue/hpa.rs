@@ -57,8 +57,8 @@ impl Action for Hpa {
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
         match context.parameters["do"].as_str() {
-            Some("rollback") => Box::pin(while_it_moves(move || rollback(context))),
-            _ => Box::pin(while_it_moves(move || propose(context))),
+            Some("rollback") => Box::pin(retry_on_conflict(move || rollback(context))),
+            _ => Box::pin(retry_on_conflict(move || propose(context))),
         }
     }
 }

@@ -58,7 +58,7 @@ impl Action for InjectDelay {
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
-        Box::pin(while_it_moves(move || plan(context)))
+        Box::pin(retry_on_conflict(move || plan(context)))
     }
 }
 
@@ -96,7 +96,7 @@ pub(super) async fn inject(context: PlanContext<'_>, delay: Delay<'_>) -> Result
         seconds(delay_ms)
     ));
     blast.notes.push("reverted at its end or when it is cancelled".into());
-    let Change { object, step, undo, diff, prior } = match routing {
+    let DelayChange { object, step, undo, diff, prior } = match routing {
         Some(found) => amend(&subject, &found, &fault).await?,
         None => make(&subject, &namespace, &service, &fault).await?,
     };
@@ -178,7 +178,7 @@ async fn routing(subject: &Subject, namespace: &str, service: &str) -> Result<Op
     }
 }
 
-struct Change {
+struct DelayChange {
     object: ObjectRef,
     step: Step,
     undo: Step,
@@ -192,7 +192,7 @@ fn reference(namespace: Option<String>, name: String, uid: Option<String>) -> Ob
 
 /// Adds the fault to the existing HTTP routes.
 /// Undo removes the fault only from routes that still have it, in case somebody changed them.
-async fn amend(subject: &Subject, found: &Value, fault: &Value) -> Result<Change> {
+async fn amend(subject: &Subject, found: &Value, fault: &Value) -> Result<DelayChange> {
     let name = text(found, "/metadata/name");
     let routes = found["spec"]["http"].as_array().map_or(&[][..], Vec::as_slice);
     if routes.is_empty() {
@@ -217,7 +217,7 @@ async fn amend(subject: &Subject, found: &Value, fault: &Value) -> Result<Change
     let patch =
         |ops: Vec<Value>| Step::Patch { object: object.clone(), kind: PatchKind::Json, body: json!(ops) };
     let after = subject.cluster.patch(&object, PatchKind::Json, &json!(ops), true).await?;
-    Ok(Change {
+    Ok(DelayChange {
         step: patch(ops),
         undo: patch(back),
         diff: diff(found, &after, false),
@@ -227,7 +227,7 @@ async fn amend(subject: &Subject, found: &Value, fault: &Value) -> Result<Change
 }
 
 /// Creates a VirtualService that delays requests.
-async fn make(subject: &Subject, namespace: &str, service: &str, fault: &Value) -> Result<Change> {
+async fn make(subject: &Subject, namespace: &str, service: &str, fault: &Value) -> Result<DelayChange> {
     let name = format!("petrel-delay-{service}");
     let object = reference(subject.reference.namespace.clone(), name.clone(), None);
     let route = json!({"destination": {"host": service}});
@@ -236,7 +236,7 @@ async fn make(subject: &Subject, namespace: &str, service: &str, fault: &Value) 
         "spec": {"hosts": [service], "http": [{"fault": fault, "route": [route]}]},
     });
     let created = subject.cluster.create(&object, &body, true).await?;
-    Ok(Change {
+    Ok(DelayChange {
         step: Step::Create { object: object.clone(), body },
         undo: Step::Delete { object: object.clone(), grace_period_seconds: None },
         diff: diff_new(&created),

@@ -7,17 +7,17 @@ use arc_swap::ArcSwap;
 use std::sync::{Arc, LazyLock};
 
 #[derive(Default)]
-struct Loaded {
+struct LoadedRunbooks {
     generation: u64,
     runbooks: Arc<[&'static dyn Action]>,
 }
 
-static LOADED: LazyLock<ArcSwap<Loaded>> = LazyLock::new(ArcSwap::default);
+static LOADED: LazyLock<ArcSwap<LoadedRunbooks>> = LazyLock::new(ArcSwap::default);
 
 /// Replaces all runbooks at once.
 pub fn load_runbooks(runbooks: Vec<&'static dyn Action>) {
     let runbooks: Arc<[_]> = runbooks.into();
-    LOADED.rcu(|old| Loaded { generation: old.generation + 1, runbooks: runbooks.clone() });
+    LOADED.rcu(|old| LoadedRunbooks { generation: old.generation + 1, runbooks: runbooks.clone() });
 }
 
 /// Returns a number that grows with each call of [`load_runbooks`]. Caches compare it.

@@ -54,11 +54,11 @@ pub(crate) use chosen::{chosen, counted};
 pub use definition::{Definition, Targets, quote};
 pub(crate) use external::limit;
 pub use loaded::{generation, load_runbooks};
-pub use parameter::{Kind, Parameter, Place};
+pub use parameter::{Kind, Parameter, ParameterPosition};
 pub use proposed::drawing;
 pub(crate) use rollback::canonical;
 pub(crate) use temporary::temporarily;
-pub use watch::{Due, Seen, Watch};
+pub use watch::{Due, Watch, WatchResult};
 
 /// Returns the actions that are written in Rust.
 pub fn built_in() -> &'static [&'static dyn Action] {
@@ -100,7 +100,7 @@ pub fn catalogue() -> Vec<&'static dyn Action> {
 /// Returns the plan without secrets, as people see it, and the digest that they approve.
 pub fn shown(plan: &Plan, keys: &Keys) -> Shown {
     let mut shown = compute(plan.diff.len(), || plan.shown(keys, mask_object));
-    shown.plan.parameters = open(&plan.action, &plan.parameters);
+    shown.plan.parameters = without_files(&plan.action, &plan.parameters);
     if changed_lines(&plan.diff).iter().any(|line| line.starts_with('+') && line.contains(MAY_RUN)) {
         shown.plan.risk = Risk::High;
         shown.plan.blast.notes.push("a hidden value may be a command; check it where it comes from".into());
@@ -109,8 +109,8 @@ pub fn shown(plan: &Plan, keys: &Keys) -> Shown {
 }
 
 /// Returns the parameters of a request without the text of attached files.
-pub fn open(name: &str, parameters: &Value) -> Value {
-    action(name).map_or_else(|| parameters.clone(), |action| action.definition().open(parameters))
+pub fn without_files(name: &str, parameters: &Value) -> Value {
+    action(name).map_or_else(|| parameters.clone(), |action| action.definition().without_files(parameters))
 }
 
 pub fn action(name: &str) -> Option<&'static dyn Action> {

@@ -14,13 +14,13 @@ pub struct Parameter {
     /// Explains the value to people, with an example.
     pub help: &'static str,
     /// The place of the parameter in a command.
-    pub place: Place,
+    pub place: ParameterPosition,
     pub is_required: bool,
     pub default: Option<&'static str>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum ParameterPosition {
     /// The value comes before the target: `drill crash-loop deploy/checkout`.
     BeforeTarget,
     /// The value comes after the target: `scale deploy/checkout 6`.
@@ -55,22 +55,30 @@ const MOST: u32 = 999_999;
 
 impl Parameter {
     pub const fn option(name: &'static str, kind: Kind, help: &'static str) -> Parameter {
-        Parameter { name, alias: None, kind, help, place: Place::Option, is_required: false, default: None }
+        Parameter {
+            name,
+            alias: None,
+            kind,
+            help,
+            place: ParameterPosition::Option,
+            is_required: false,
+            default: None,
+        }
     }
 
     /// Creates a required parameter after the target.
     pub const fn after_target(name: &'static str, kind: Kind, help: &'static str) -> Parameter {
-        Parameter { place: Place::AfterTarget, ..Parameter::option(name, kind, help).required() }
+        Parameter { place: ParameterPosition::AfterTarget, ..Parameter::option(name, kind, help).required() }
     }
 
     /// Creates a required parameter before the target.
     pub const fn before_target(name: &'static str, kind: Kind, help: &'static str) -> Parameter {
-        Parameter { place: Place::BeforeTarget, ..Parameter::option(name, kind, help).required() }
+        Parameter { place: ParameterPosition::BeforeTarget, ..Parameter::option(name, kind, help).required() }
     }
 
     /// Creates a file parameter. The grammar does not require it, so that planning can explain it.
     pub const fn file(name: &'static str, help: &'static str) -> Parameter {
-        Parameter { place: Place::File, ..Parameter::option(name, Kind::Text, help) }
+        Parameter { place: ParameterPosition::File, ..Parameter::option(name, Kind::Text, help) }
     }
 
     pub const fn required(mut self) -> Parameter {
@@ -114,16 +122,18 @@ impl Parameter {
     pub(super) fn argument(&self) -> clap::Arg {
         let argument = clap::Arg::new(self.name).help(self.help);
         let argument = match self.place {
-            Place::Option => argument.long(self.name).aliases(self.alias).required(self.is_required),
-            Place::AfterTarget => argument.required(self.is_required),
-            Place::BeforeTarget | Place::File => argument.required(true),
+            ParameterPosition::Option => {
+                argument.long(self.name).aliases(self.alias).required(self.is_required)
+            }
+            ParameterPosition::AfterTarget => argument.required(self.is_required),
+            ParameterPosition::BeforeTarget | ParameterPosition::File => argument.required(true),
         };
-        let argument = match self.default.filter(|_| self.place != Place::BeforeTarget) {
+        let argument = match self.default.filter(|_| self.place != ParameterPosition::BeforeTarget) {
             Some(default) => argument.default_value(default),
             None => argument,
         };
         let argument = match &self.kind {
-            Kind::Count(_) if self.place == Place::Option => argument.value_name("N"),
+            Kind::Count(_) if self.place == ParameterPosition::Option => argument.value_name("N"),
             Kind::Text | Kind::Count(_) => argument.value_name(self.name.to_uppercase()),
             Kind::Change => argument.value_name(self.name.to_uppercase()).allow_negative_numbers(true),
             Kind::Duration(_) => argument.value_name("TIME"),
@@ -138,10 +148,12 @@ impl Parameter {
             Kind::KeyValue(key, value) => {
                 let argument = argument.value_name(format!("{key}={value}").to_uppercase());
                 return match self.place {
-                    Place::Option => {
+                    ParameterPosition::Option => {
                         argument.value_delimiter(',').num_args(1).action(clap::ArgAction::Append)
                     }
-                    Place::BeforeTarget | Place::AfterTarget | Place::File => argument.num_args(1..),
+                    ParameterPosition::BeforeTarget
+                    | ParameterPosition::AfterTarget
+                    | ParameterPosition::File => argument.num_args(1..),
                 };
             }
         };
@@ -150,7 +162,7 @@ impl Parameter {
 
     pub(super) fn typed(&self, matches: &clap::ArgMatches) -> Option<Value> {
         match self.kind {
-            _ if self.place == Place::File => None,
+            _ if self.place == ParameterPosition::File => None,
             Kind::Switch => matches.get_flag(self.name).then_some(Value::Bool(true)),
             Kind::KeyValue(..) => {
                 let pairs = matches.get_many::<String>(self.name)?;
@@ -234,8 +246,8 @@ impl Parameter {
     /// Leaves out options with their default value.
     pub(super) fn written(&self, stored: &Value) -> Vec<String> {
         let default = self.default.and_then(|default| self.read(&default.into()).ok()).flatten();
-        let is_left_out = self.place == Place::Option && default.as_ref() == Some(stored);
-        if stored.is_null() || is_left_out || self.place == Place::File {
+        let is_left_out = self.place == ParameterPosition::Option && default.as_ref() == Some(stored);
+        if stored.is_null() || is_left_out || self.place == ParameterPosition::File {
             return Vec::new();
         }
         let word = match (&self.kind, stored) {
@@ -248,7 +260,7 @@ impl Parameter {
                 let pair =
                     |(key, value): (&String, &Value)| format!("{key}={}", value.as_str().unwrap_or_default());
                 let pairs: Vec<String> = pairs.iter().map(pair).collect();
-                if self.place != Place::Option {
+                if self.place != ParameterPosition::Option {
                     return pairs;
                 }
                 pairs.join(",")
@@ -257,9 +269,12 @@ impl Parameter {
             (_, other) => other.to_string(),
         };
         match (self.place, &self.kind) {
-            (Place::Option, Kind::Switch) => vec![format!("--{}", self.name)],
-            (Place::Option, _) => vec![format!("--{}", self.name), word],
-            (Place::BeforeTarget | Place::AfterTarget | Place::File, _) => vec![word],
+            (ParameterPosition::Option, Kind::Switch) => vec![format!("--{}", self.name)],
+            (ParameterPosition::Option, _) => vec![format!("--{}", self.name), word],
+            (
+                ParameterPosition::BeforeTarget | ParameterPosition::AfterTarget | ParameterPosition::File,
+                _,
+            ) => vec![word],
         }
     }
 

@@ -31,7 +31,7 @@ impl Action for Pause {
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
-        Box::pin(while_it_moves(move || plan_pause(context)))
+        Box::pin(retry_on_conflict(move || plan_pause(context)))
     }
 }
 
@@ -41,7 +41,7 @@ impl Action for Resume {
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
-        Box::pin(while_it_moves(move || plan_resume(context)))
+        Box::pin(retry_on_conflict(move || plan_resume(context)))
     }
 }
 

@@ -2,7 +2,7 @@
 
 pub(super) use super::action::{Action, PlanContext, PlanError, Result};
 pub(super) use super::definition::{Definition, Targets};
-pub(super) use super::draft::{Draft, while_it_moves};
+pub(super) use super::draft::{Draft, retry_on_conflict};
 pub(super) use super::parameter::{Kind, Parameter};
 pub(super) use super::temporary::{TEMPORARY, temporary};
 pub(super) use super::workload::{ROLLOUT, Subject, pods};

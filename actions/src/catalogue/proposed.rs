@@ -4,7 +4,7 @@ use super::action::{PlanContext, PlanError};
 use super::hpa::wish;
 use super::workload::Subject;
 use crate::autoscaler;
-use crate::autoscaler::{Floors, Outlook};
+use crate::autoscaler::{Floors, LoadForecast};
 use crate::cluster::Cluster;
 use crate::query::Plot;
 use jiff::Timestamp;
@@ -17,7 +17,7 @@ pub async fn drawing(cluster: &Cluster, request: &Request) -> Result<Option<Plot
     let Some(context) = proposal(cluster, request) else { return Ok(None) };
     let subject = Subject::read(&context).await?;
     let found = autoscaler::outlook(cluster, &subject.reference, &subject.object, &wish(&context)).await?;
-    Ok(found.map(|Outlook { series, forecast, request: each, .. }| Plot {
+    Ok(found.map(|LoadForecast { series, forecast, request: each, .. }| Plot {
         title: format!("{}: cpu (cores), with the current and the proposed capacity", subject.words()),
         alt: format!(
             "The load of {}, its forecast, the current capacity, and the capacity at the proposed minimum",

@@ -18,37 +18,37 @@ const AT_ONCE: usize = 8;
 const ONE_BY_ONE: usize = 32;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Room {
+pub enum FreeCapacity {
     /// The nodes have room for at least this many more pods. Counting stops when there is enough.
     For(u32),
     /// The room is unknown, for this reason.
     Unknown(String),
 }
 
-impl Room {
+impl FreeCapacity {
     /// Checks whether the nodes have room for `wanted` more pods like this one.
     /// Starts with a few nodes, because a large cluster has many pods and usually enough room.
-    pub async fn on(cluster: &Cluster, pod_spec: &Value, wanted: u32) -> Room {
+    pub async fn on(cluster: &Cluster, pod_spec: &Value, wanted: u32) -> FreeCapacity {
         if let Some(why) = beyond_us(pod_spec) {
-            return Room::Unknown(why.into());
+            return FreeCapacity::Unknown(why.into());
         }
         match tokio::time::timeout(PATIENCE, read(cluster, pod_spec, wanted)).await {
             Ok(Ok(room)) => room,
             Ok(Err(ClusterError::Forbidden { message })) => {
-                Room::Unknown(format!("could not read nodes and pods: {message}"))
+                FreeCapacity::Unknown(format!("could not read nodes and pods: {message}"))
             }
-            Ok(Err(error)) => Room::Unknown(format!("could not read nodes and pods: {error}")),
-            Err(_) => Room::Unknown("reading nodes and pods took too long".into()),
+            Ok(Err(error)) => FreeCapacity::Unknown(format!("could not read nodes and pods: {error}")),
+            Err(_) => FreeCapacity::Unknown("reading nodes and pods took too long".into()),
         }
     }
 
     /// Returns true if this many more pods are known to fit.
     pub fn holds(&self, pods: u32) -> bool {
-        matches!(self, Room::For(free) if *free >= pods)
+        matches!(self, FreeCapacity::For(free) if *free >= pods)
     }
 }
 
-async fn read(cluster: &Cluster, pod_spec: &Value, wanted: u32) -> Result<Room, ClusterError> {
+async fn read(cluster: &Cluster, pod_spec: &Value, wanted: u32) -> Result<FreeCapacity, ClusterError> {
     let nodes = cluster.list("v1", "Node", None, None, None, MOST).await?;
     let pods = |fields: String| async move {
         let fields = format!("{fields},status.phase!=Succeeded,status.phase!=Failed");
@@ -63,7 +63,7 @@ async fn count_until<F>(
     wanted: u32,
     mut nodes: Vec<Value>,
     pods: impl Fn(String) -> F,
-) -> Result<Room, ClusterError>
+) -> Result<FreeCapacity, ClusterError>
 where
     F: Future<Output = Result<Vec<Value>, ClusterError>>,
 {
@@ -75,17 +75,17 @@ where
         let running = futures::future::try_join_all(read).await?.concat();
         free = free.saturating_add(count(pod_spec, some, &running));
         if free >= wanted {
-            return Ok(Room::For(free));
+            return Ok(FreeCapacity::For(free));
         }
     }
     if rest.is_empty() {
-        return Ok(Room::For(free));
+        return Ok(FreeCapacity::For(free));
     }
     let running = pods("spec.nodeName!=".into()).await?;
     if running.len() >= MOST as usize {
-        return Ok(Room::Unknown(format!("there are more than {MOST} pods")));
+        return Ok(FreeCapacity::Unknown(format!("there are more than {MOST} pods")));
     }
-    Ok(Room::For(free.saturating_add(count(pod_spec, rest, &running))))
+    Ok(FreeCapacity::For(free.saturating_add(count(pod_spec, rest, &running))))
 }
 
 /// Returns why the room cannot be counted: rules between pods also decide where a pod can run.
@@ -203,7 +203,7 @@ mod tests {
             (room, asked.into_inner())
         };
         let (room, asked) = read(2, "1");
-        assert_eq!((room, asked.len()), (Room::For(24), 8), "three on each of eight nodes");
+        assert_eq!((room, asked.len()), (FreeCapacity::For(24), 8), "three on each of eight nodes");
         let (_, asked) = read(2, "4");
         assert_eq!((asked.len(), asked.last().map(String::as_str)), (33, Some("spec.nodeName!=")));
     }

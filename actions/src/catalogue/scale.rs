@@ -1,6 +1,6 @@
 //! `scale` sets or changes the number of replicas.
 
-use super::{prelude::*, room::Room, workload::budgets};
+use super::{prelude::*, room::FreeCapacity, workload::budgets};
 use crate::cluster::{ClusterError, NODES};
 use futures::{
     TryFutureExt,
@@ -51,7 +51,7 @@ impl Action for Scale {
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
-        Box::pin(while_it_moves(move || plan(context)))
+        Box::pin(retry_on_conflict(move || plan(context)))
     }
 }
 
@@ -114,7 +114,7 @@ async fn impact(subject: &Subject, now: u32, wanted: u32) -> Result<(Blast, Risk
     } else {
         // A running pod is more accurate than the template: it has defaults and sidecars.
         let like = pods.first().map_or(&subject.template()["spec"], |pod| &pod["spec"]);
-        let room = Room::on(&subject.cluster, like, blast.pods).await;
+        let room = FreeCapacity::on(&subject.cluster, like, blast.pods).await;
         blast.notes.extend(shortage(&room, blast.pods));
         risk_of_more(now, wanted, &room)
     };
@@ -140,14 +140,14 @@ async fn impact(subject: &Subject, now: u32, wanted: u32) -> Result<(Blast, Risk
     Ok((blast, risk))
 }
 
-fn shortage(room: &Room, added: u32) -> Option<String> {
+fn shortage(room: &FreeCapacity, added: u32) -> Option<String> {
     match room {
-        Room::For(free) if *free >= added => None,
-        Room::For(free) => Some(format!(
+        FreeCapacity::For(free) if *free >= added => None,
+        FreeCapacity::For(free) => Some(format!(
             "the nodes have room for {free} more such pods; {} will wait for other nodes",
             added - free
         )),
-        Room::Unknown(why) => Some(format!("it is unknown whether the nodes have room: {why}")),
+        FreeCapacity::Unknown(why) => Some(format!("it is unknown whether the nodes have room: {why}")),
     }
 }
 
@@ -158,12 +158,12 @@ fn is_leap(now: u32, wanted: u32) -> bool {
 
 /// Returns the risk of running more replicas.
 /// More replicas are easy to revert, but can take resources from others or overload services.
-fn risk_of_more(now: u32, wanted: u32, room: &Room) -> Risk {
+fn risk_of_more(now: u32, wanted: u32, room: &FreeCapacity) -> Risk {
     let fits = room.holds(wanted - now);
     match (is_leap(now, wanted), room) {
         (true, _) if !fits => Risk::High,
         (true, _) => Risk::Medium,
-        (false, Room::For(_)) if !fits => Risk::Medium,
+        (false, FreeCapacity::For(_)) if !fits => Risk::Medium,
         (false, _) => Risk::Low,
     }
 }
@@ -185,15 +185,15 @@ mod tests {
 
     #[test]
     fn the_risk_of_more_replicas_depends_on_their_number_and_the_free_room() {
-        let unknown = Room::Unknown("no rights".into());
+        let unknown = FreeCapacity::Unknown("no rights".into());
         for (now, wanted, room, risk) in [
-            (3, 5, Room::For(40), Risk::Low),
+            (3, 5, FreeCapacity::For(40), Risk::Low),
             (3, 5, unknown.clone(), Risk::Low),
-            (3, 5, Room::For(1), Risk::Medium),
-            (2, 500, Room::For(900), Risk::Medium),
-            (2, 500, Room::For(100), Risk::High),
+            (3, 5, FreeCapacity::For(1), Risk::Medium),
+            (2, 500, FreeCapacity::For(900), Risk::Medium),
+            (2, 500, FreeCapacity::For(100), Risk::High),
             (2, 500, unknown, Risk::High),
-            (0, 500, Room::For(100), Risk::High),
+            (0, 500, FreeCapacity::For(100), Risk::High),
         ] {
             assert_eq!(risk_of_more(now, wanted, &room), risk, "{now} to {wanted}, {room:?}");
         }

@@ -4,7 +4,7 @@
 use super::{definition::POOL, prelude::*};
 use crate::cluster::{Cluster, MACHINE_DEPLOYMENTS, MACHINES, NODES, PoolConfig};
 use crate::objects::text;
-use crate::query::{Need, need, nodes_of_pool};
+use crate::query::{NodesNeeded, need, nodes_of_pool};
 use ledger::Target;
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ impl Action for ScaleNodes {
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
-        Box::pin(while_it_moves(move || plan(context)))
+        Box::pin(retry_on_conflict(move || plan(context)))
     }
 }
 
@@ -160,7 +160,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     draft.plan(context, subject)
 }
 
-fn blast(need: &Need, now: u32, wanted: u32, days: u64) -> Blast {
+fn blast(need: &NodesNeeded, now: u32, wanted: u32, days: u64) -> Blast {
     let mut facts = vec![
         ("Needed now".to_string(), format!("{} nodes, headroom included", need.now)),
         (format!("Needed in {days} days"), format!("{} nodes", need.then)),

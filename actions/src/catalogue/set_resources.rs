@@ -55,7 +55,7 @@ impl Action for SetResources {
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
-        Box::pin(while_it_moves(move || plan(context)))
+        Box::pin(retry_on_conflict(move || plan(context)))
     }
 }
 

@@ -5,7 +5,7 @@ use super::hpa::wish;
 use super::proposed;
 use super::workload::Subject;
 use crate::autoscaler;
-use crate::autoscaler::{FLOORS, Floors, Outlook, ready_after};
+use crate::autoscaler::{FLOORS, Floors, LoadForecast, ready_after};
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::has_condition;
 use crate::metric::Range;
@@ -42,7 +42,7 @@ pub struct Watch {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Seen {
+pub struct WatchResult {
     /// How the measured load compares with the forecast.
     pub record: Record,
     /// A step of the approved schedule that must be applied now.
@@ -68,7 +68,7 @@ impl Watch {
         let subject = Subject::read(&context).await?;
         let wish = wish(&context);
         let found = autoscaler::outlook(cluster, &subject.reference, &subject.object, &wish).await?;
-        let Some(Outlook { series, forecast, relation, request: size }) = found else { return Ok(None) };
+        let Some(LoadForecast { series, forecast, relation, request: size }) = found else { return Ok(None) };
         let (Some(step), Some(first)) = (series.step(), series.time_at(series.values().len())) else {
             return Ok(None);
         };
@@ -94,7 +94,7 @@ impl Watch {
         cluster: &Cluster,
         bounds: &Bounds,
         now: Timestamp,
-    ) -> Result<Option<Seen>, PlanError> {
+    ) -> Result<Option<WatchResult>, PlanError> {
         let hpas = autoscaler::of_workload(cluster, &self.workload).await?;
         let Some(hpa) = hpas.iter().find(|hpa| self.stands(hpa)) else { return Ok(None) };
         let due = self.due(hpa, now);
@@ -122,7 +122,7 @@ impl Watch {
         let carries = (self.size * self.busy(bounds) - self.relation.idle).max(0.0);
         let held = of(&|moment| at(&ready, moment) * carries);
         let record = Record { slowest_start, ..compare(&expected, &came, &held, step) };
-        Ok(Some(Seen { record, due }))
+        Ok(Some(WatchResult { record, due }))
     }
 
     /// Returns the CPU usage that counts as a shortage, as a fraction of the requests.

@@ -13,7 +13,7 @@ const FIRST_WAIT: Duration = Duration::from_secs(1);
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum State {
+enum BreakerState {
     /// The breaker is closed, so calls are allowed.
     Closed {
         /// Number of calls in a row without a response.
@@ -27,21 +27,23 @@ enum State {
 
 #[derive(Clone, Debug)]
 pub struct Breaker {
-    state: State,
+    state: BreakerState,
 }
 
 impl Breaker {
     pub fn new() -> Breaker {
-        Breaker { state: State::Closed { silent: 0 } }
+        Breaker { state: BreakerState::Closed { silent: 0 } }
     }
 
     /// Allows a call, or returns how long to wait. `probe_lasts` is the maximum duration of a call.
     pub fn admit(&mut self, now: Instant, probe_lasts: Duration) -> Result<(), Duration> {
         match self.state {
-            State::Closed { .. } => Ok(()),
-            State::Open { until, .. } | State::Probing { until, .. } if now < until => Err(until - now),
-            State::Open { wait, .. } | State::Probing { wait, .. } => {
-                self.state = State::Probing { until: now + probe_lasts, wait };
+            BreakerState::Closed { .. } => Ok(()),
+            BreakerState::Open { until, .. } | BreakerState::Probing { until, .. } if now < until => {
+                Err(until - now)
+            }
+            BreakerState::Open { wait, .. } | BreakerState::Probing { wait, .. } => {
+                self.state = BreakerState::Probing { until: now + probe_lasts, wait };
                 Ok(())
             }
         }
@@ -49,25 +51,25 @@ impl Breaker {
 
     /// Closes the breaker. Call this after every response, including errors.
     pub fn answered(&mut self) {
-        self.state = State::Closed { silent: 0 };
+        self.state = BreakerState::Closed { silent: 0 };
     }
 
     /// Counts a call without a response. Returns true if this has opened the breaker.
     /// `chance` (0 to 1) varies the delay by 20 %, to spread the probes of several replicas.
     pub fn silent(&mut self, now: Instant, chance: f64) -> bool {
-        let was_closed = matches!(self.state, State::Closed { .. });
+        let was_closed = matches!(self.state, BreakerState::Closed { .. });
         let wait = match self.state {
-            State::Closed { silent } if silent + 1 < OPENS_AFTER => {
-                self.state = State::Closed { silent: silent + 1 };
+            BreakerState::Closed { silent } if silent + 1 < OPENS_AFTER => {
+                self.state = BreakerState::Closed { silent: silent + 1 };
                 return false;
             }
-            State::Closed { .. } => FIRST_WAIT,
+            BreakerState::Closed { .. } => FIRST_WAIT,
             // This call started before the breaker opened.
-            State::Open { .. } => return false,
-            State::Probing { wait, .. } => (wait * 2).min(LONGEST_WAIT),
+            BreakerState::Open { .. } => return false,
+            BreakerState::Probing { wait, .. } => (wait * 2).min(LONGEST_WAIT),
         };
         let until = now + wait.mul_f64(0.8 + 0.4 * chance.clamp(0.0, 1.0));
-        self.state = State::Open { until, wait };
+        self.state = BreakerState::Open { until, wait };
         was_closed
     }
 }

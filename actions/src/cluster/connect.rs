@@ -115,7 +115,7 @@ impl Connection {
         self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns a client with newer credentials than those of `version`.
+    /// Renews the credentials, unless another caller has renewed them since `version`.
     async fn renewed(self: &Arc<Self>, version: u64) -> Result<Client, String> {
         let renewal = self.renewal.clone().lock_owned().await;
         let (newest, client) = self.current();

@@ -2,7 +2,7 @@
 
 use super::error::ClusterError;
 use super::registry::Cluster;
-use crate::endpoint::{Answer, Endpoint, SecretKey};
+use crate::endpoint::{Endpoint, EndpointResponse, SecretKey};
 use crate::outside::CallError;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -34,7 +34,7 @@ impl Cluster {
         method: Method,
         address: &str,
         body: &Value,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<EndpointResponse, CallError> {
         let (service, path) = self.service(address).map_err(CallError::Failed)?;
         let secret = match service.secret() {
             Some(key) => Some(self.secret(key).await.map_err(|error| error.of(service.name()))?),

@@ -23,7 +23,7 @@ pub struct Endpoint {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Answer {
+pub struct EndpointResponse {
     /// Response headers. Their names are in lower case.
     pub headers: Map<String, Value>,
     /// The response body. A text if the service did not send JSON, null if it sent nothing.
@@ -58,7 +58,7 @@ impl Endpoint {
         method: Method,
         path: &str,
         body: &Value,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<EndpointResponse, CallError> {
         self.send(secret, method, path, body).await.map_err(|error| error.of(self.name()))
     }
 
@@ -68,7 +68,7 @@ impl Endpoint {
         method: Method,
         path: &str,
         body: &Value,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<EndpointResponse, CallError> {
         let login = self.config.login();
         let client = self.client.get_or_try_init(|| login.client()).await.map_err(CallError::Failed)?;
         let url = format!("{}{path}", self.config.url.trim_end_matches('/'));
@@ -106,7 +106,7 @@ impl Endpoint {
         };
         let status = response.status();
         if status.is_success() {
-            return Ok(Answer { headers: headers(&response), body: read(&text) });
+            return Ok(EndpointResponse { headers: headers(&response), body: read(&text) });
         }
         let said: String = String::from_utf8_lossy(&text).trim().chars().take(300).collect();
         let why = format!("answered {} {}", status.as_u16(), hide(&said)).trim_end().to_string();

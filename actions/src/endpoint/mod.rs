@@ -5,6 +5,6 @@ mod client;
 mod config;
 mod login;
 
-pub use client::{Answer, Endpoint};
+pub use client::{Endpoint, EndpointResponse};
 pub use config::{EndpointConfig, SecretKey};
 pub use login::Login;

@@ -3,9 +3,8 @@
 use super::stored::with_facts;
 use super::{Gate, stranger};
 use crate::identity;
-use crate::policy::NEEDS_PULL_REQUEST;
 use jiff::Timestamp;
-use ledger::{Actor, Ask, Decision, LedgerError, Refusal, Request};
+use ledger::{Actor, Ask, LedgerError, Refusal, Request};
 
 impl Gate {
     /// Returns why a person may not open the pull request, or `None` if they may.
@@ -27,8 +26,6 @@ impl Gate {
         let ask = Ask { actor: actor.clone(), person: who.person.clone(), ..request.ask.clone() };
         let decision =
             with_facts(&self.clusters, &who, &ask, &request.plan, now, |facts| policy.decide(facts).decision);
-        let is_sent_there =
-            matches!(decision, Decision::Refuse { reason, .. } if reason.ends_with(NEEDS_PULL_REQUEST));
-        Ok((!is_sent_there).then_some(refusal))
+        Ok((!decision.needs_pull_request()).then_some(refusal))
     }
 }

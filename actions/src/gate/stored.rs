@@ -1,7 +1,7 @@
 //! Asks the current policy about stored requests.
 
 use crate::cluster::{Cluster, Clusters};
-use crate::policy::{Asked, Facts, Policy, Scope, Who};
+use crate::policy::{Facts, Policy, RequestFacts, Scope, Who};
 use jiff::Timestamp;
 use ledger::{Activity, Ask, Decision, MaskedPlan, Refusal, Request, Start};
 use std::collections::BTreeMap;
@@ -79,7 +79,7 @@ pub fn may_read(
     with_facts(clusters, &who, &request.ask, &request.plan, now, check)
 }
 
-pub fn readable(policy: &Policy, asked: &Asked<'_>, scope: &Scope) -> Result<(), String> {
+pub fn readable(policy: &Policy, asked: &RequestFacts<'_>, scope: &Scope) -> Result<(), String> {
     policy.unreadable(asked, scope).map_or(Ok(()), |(_, reason)| Err(reason))
 }
 
@@ -106,5 +106,5 @@ pub fn with_facts<T>(
     let no_labels = BTreeMap::new();
     let cluster_labels = cluster.as_ref().map_or(&no_labels, Cluster::labels);
     let activity = Activity::default();
-    then(Facts { asked: Asked { who, ask, cluster_labels, activity: &activity, now }, plan })
+    then(Facts { asked: RequestFacts { who, ask, cluster_labels, activity: &activity, now }, plan })
 }

@@ -1,11 +1,11 @@
 //! Makes a change by a healing rule temporary if Argo CD or Flux would revert it.
 //! The card offers a pull request that makes the change permanent.
 
-use super::{Gate, Planned, Unplanned};
+use super::{Gate, PlannedRequest, Unplanned};
 use crate::catalogue;
-use crate::policy::{NEEDS_PULL_REQUEST, Policy, Who};
+use crate::policy::{Policy, Who};
 use jiff::Timestamp;
-use ledger::{Ask, Decision, RequestId};
+use ledger::{Ask, RequestId};
 
 /// Seconds until Petrel reverts a temporary change. People need this time for the pull request.
 const LASTS_S: u64 = 2 * 3600;
@@ -20,17 +20,13 @@ impl Gate {
         ask: &mut Ask,
         who: &Who,
         policy: &Policy,
-        planned: Result<Planned, Unplanned>,
+        planned: Result<PlannedRequest, Unplanned>,
         now: Timestamp,
-    ) -> Result<Planned, Unplanned> {
-        let needs_pull_request = |decision: &Decision| match decision {
-            Decision::Refuse { reason, .. } => reason.ends_with(NEEDS_PULL_REQUEST),
-            _ => false,
-        };
+    ) -> Result<PlannedRequest, Unplanned> {
         let is_temporary = match &planned {
             _ if ask.actor.kind() != "alert" => false,
             Ok(planned) => planned.plan.blast.reverted_in_s.is_some(),
-            Err(Unplanned::Refused(explained)) => needs_pull_request(&explained.decision),
+            Err(Unplanned::Refused(explained)) => explained.decision.needs_pull_request(),
             Err(_) => false,
         };
         let Some(action) = catalogue::action(&ask.action).filter(|_| is_temporary) else { return planned };

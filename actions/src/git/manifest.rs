@@ -20,14 +20,14 @@ pub struct File {
 /// A changed field.
 /// The path looks like `["spec", "template", "spec", "containers", "app", "image"]`.
 #[derive(Debug, PartialEq)]
-pub struct Change {
+pub struct ManifestChange {
     pub path: Vec<String>,
     pub old: Value,
     /// The new value. Null removes the field.
     pub new: Value,
 }
 
-impl Change {
+impl ManifestChange {
     fn last(&self) -> &str {
         self.path.last().map_or("", String::as_str)
     }
@@ -35,7 +35,7 @@ impl Change {
 
 /// Returns the object that a plan changes, and the changed fields.
 /// Fails if the plan does anything else than changing fields of one object.
-pub fn changes(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<Change>), String> {
+pub fn changes(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), String> {
     let patch = |steps: &[MaskedStep]| -> Vec<(ObjectRef, Value)> {
         let patches = steps.iter().filter_map(|step| match step.shown() {
             Step::Patch { object, kind: PatchKind::Merge | PatchKind::Strategic, body } => {
@@ -57,9 +57,9 @@ pub fn changes(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<Change>), String> {
     }
     let change = |(path, new): (Vec<String>, Value)| {
         let old = old.remove(&path).unwrap_or_default();
-        Change { path, old, new }
+        ManifestChange { path, old, new }
     };
-    let changes: Vec<Change> = new.into_iter().map(change).collect();
+    let changes: Vec<ManifestChange> = new.into_iter().map(change).collect();
     match changes.iter().any(|change| change.new.as_str().is_some_and(|text| text.contains("(hidden"))) {
         true => Err("the change contains a secret".into()),
         false => Ok((object, changes)),
@@ -105,7 +105,7 @@ type Places = Vec<(Range<usize>, Value)>;
 pub fn edit(
     files: Vec<File>,
     object: &ObjectRef,
-    changes: &[Change],
+    changes: &[ManifestChange],
     values: &BTreeMap<String, String>,
 ) -> Result<Vec<File>, String> {
     let mut documents: Vec<(usize, Node)> = Vec::new();
@@ -205,7 +205,7 @@ fn is_about(document: &Node, object: &ObjectRef) -> bool {
             .is_none_or(|namespace| object.namespace.as_deref() == Some(namespace))
 }
 
-fn in_manifest(document: &Node, object: &ObjectRef, change: &Change) -> Places {
+fn in_manifest(document: &Node, object: &ObjectRef, change: &ManifestChange) -> Places {
     let field = document.at(change.path.iter().map(String::as_str));
     place(field.filter(|_| is_about(document, object)), change.new.clone())
 }
@@ -216,7 +216,7 @@ fn gap<'c>(
     document: &Node,
     text: &str,
     object: &ObjectRef,
-    change: &'c Change,
+    change: &'c ManifestChange,
 ) -> Option<(usize, &'c [String])> {
     let (mut node, mut path) = (document, change.path.as_slice());
     while let Some((name, rest)) = path.split_first()
@@ -242,7 +242,7 @@ fn added(before: &str, fields: &Value) -> String {
     format!("{}{next_line}", yaml(fields).trim_end().replace('\n', &next_line))
 }
 
-fn in_kustomization(document: &Node, object: &ObjectRef, change: &Change) -> Result<Places, String> {
+fn in_kustomization(document: &Node, object: &ObjectRef, change: &ManifestChange) -> Result<Places, String> {
     if change.path == ["spec", "replicas"] {
         let count = document.at(["replicas", object.name.as_str(), "count"].into_iter());
         return Ok(place(count, change.new.clone()));
@@ -263,7 +263,7 @@ fn in_kustomization(document: &Node, object: &ObjectRef, change: &Change) -> Res
     if places.is_empty() { Err(by_hand()) } else { Ok(places) }
 }
 
-fn in_values(document: &Node, path: &str, change: &Change) -> Places {
+fn in_values(document: &Node, path: &str, change: &ManifestChange) -> Places {
     let field = document.at(path.split('.'));
     match (field, change.new.as_str().and_then(|image| parts(image).1)) {
         // Charts have separate values for the repository and the tag of an image.
@@ -296,21 +296,25 @@ mod tests {
         ObjectRef::new("apps/v1", "Deployment", Some("shop"), "checkout")
     }
 
-    fn change(path: &str, old: Value, new: Value) -> Change {
-        Change { path: path.split('/').map(String::from).collect(), old, new }
+    fn change(path: &str, old: Value, new: Value) -> ManifestChange {
+        ManifestChange { path: path.split('/').map(String::from).collect(), old, new }
     }
 
-    fn replicas(new: u32) -> Change {
+    fn replicas(new: u32) -> ManifestChange {
         change("spec/replicas", json!(3), new.into())
     }
 
-    fn image(new: &str) -> Change {
+    fn image(new: &str) -> ManifestChange {
         change("spec/template/spec/containers/app/image", json!("example/app:1.42"), new.into())
     }
 
     const MANIFEST: &str = "# The shop.\nkind: Service\nmetadata: {name: checkout}\n---\nkind: Deployment\nmetadata:\n  name: checkout   # keep\nspec:\n  replicas: 3  # for the sale\n  template:\n    spec:\n      containers:\n        - image: 'example/app:1.42'\n          name: app\n        - {name: proxy, image: \"envoy:1\"}\n";
 
-    fn edited(files: &[(&str, &str)], changes: &[Change], values: &[(&str, &str)]) -> Result<String, String> {
+    fn edited(
+        files: &[(&str, &str)],
+        changes: &[ManifestChange],
+        values: &[(&str, &str)],
+    ) -> Result<String, String> {
         let file = |(path, text): &(&str, &str)| File { path: (*path).into(), text: (*text).into() };
         let values = values.iter().map(|(from, to)| (from.to_string(), to.to_string())).collect();
         let edited = edit(files.iter().map(file).collect(), &checkout(), changes, &values)?;

@@ -11,7 +11,7 @@ use crate::objects::controller;
 use fields::overrides;
 use futures::future::join_all;
 use ledger::{ObjectRef, PatchKind, Plan, Step, has_placeholder};
-use owner::{Outlook, Owner, Tool};
+use owner::{Owner, RevertPrediction, Tool};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -61,7 +61,7 @@ pub async fn warn(cluster: &Cluster, plan: &mut Plan) {
     });
     let mut objects: BTreeMap<String, Vec<&ObjectRef>> = BTreeMap::new();
     for (warning, (object, _)) in join_all(asked).await.into_iter().zip(&changes) {
-        if let Some(Outlook { warning, in_manifests, within_s }) = warning {
+        if let Some(RevertPrediction { warning, in_manifests, within_s }) = warning {
             objects.entry(warning).or_default().push(object);
             plan.blast.in_manifests |= in_manifests;
             plan.blast.reverted_in_s = plan.blast.reverted_in_s.max(within_s);
@@ -127,11 +127,11 @@ fn change(step: &Step) -> Option<(&ObjectRef, &Value)> {
     (!matches!(object.kind.as_str(), "Pod" | "Node")).then_some((object, change))
 }
 
-async fn outlook(cluster: &Cluster, object: &ObjectRef, change: &Value) -> Option<Outlook> {
+async fn outlook(cluster: &Cluster, object: &ObjectRef, change: &Value) -> Option<RevertPrediction> {
     let seen = cluster.get(object).await.ok()?;
     if controller(&seen).is_some() {
         let warning = operated(cluster, object, seen, change).await?;
-        return Some(Outlook { warning, in_manifests: false, within_s: None });
+        return Some(RevertPrediction { warning, in_manifests: false, within_s: None });
     }
     let owner = Owner::of(&seen)?;
     let source = owner.source(cluster, object).await;

@@ -57,7 +57,7 @@ pub struct Owner {
 }
 
 /// Predicts whether and when a tool reverts a change.
-pub struct Outlook {
+pub struct RevertPrediction {
     pub warning: String,
     /// True if the manifests contain another value.
     pub in_manifests: bool,
@@ -65,7 +65,7 @@ pub struct Outlook {
     pub within_s: Option<u32>,
 }
 
-/// Maximum of [`Outlook::within_s`]. Petrel does not wait longer for a tool to revert a change.
+/// Maximum of [`RevertPrediction::within_s`]. Petrel does not wait longer for a tool to revert a change.
 const MOST_WAIT_S: u32 = 600;
 
 /// Prints `Argo CD (application shop)`.
@@ -130,7 +130,12 @@ impl Owner {
 
     /// Returns when the tool will revert a change of the object, or `None` if the change stays.
     /// `source` comes from [`Owner::source`].
-    pub fn outlook(&self, source: Option<&Value>, object: &Value, change: &Value) -> Option<Outlook> {
+    pub fn outlook(
+        &self,
+        source: Option<&Value>,
+        object: &Value,
+        change: &Value,
+    ) -> Option<RevertPrediction> {
         if !self.reverts(object, change) || (source.is_none() && !self.is_certain) {
             return None;
         }
@@ -167,10 +172,14 @@ impl Owner {
             }
             Tool::Helm => {
                 let warning = format!("the next helm upgrade of release {} will revert this", self.name);
-                return Some(Outlook { warning, in_manifests: true, within_s: None });
+                return Some(RevertPrediction { warning, in_manifests: true, within_s: None });
             }
         };
-        Some(Outlook { warning: format!("{self} will revert this {when}"), in_manifests: true, within_s })
+        Some(RevertPrediction {
+            warning: format!("{self} will revert this {when}"),
+            in_manifests: true,
+            within_s,
+        })
     }
 
     /// Returns true if the manifests have another value for a changed field, or if that is unknown.

@@ -16,15 +16,15 @@ use std::collections::BTreeSet;
 const HELD: &str = "petrel.dev/paused";
 
 #[derive(Default, Serialize, Deserialize)]
-struct Held {
+struct PauseRecord {
     /// The value of the setting before the pause. Null if it was missing.
     was: Value,
     /// The ids of the requests that need the pause.
     by: BTreeSet<String>,
 }
 
-impl Held {
-    fn of(owner: &Value) -> Held {
+impl PauseRecord {
+    fn of(owner: &Value) -> PauseRecord {
         let text = owner["metadata"]["annotations"][HELD].as_str();
         text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }
@@ -52,7 +52,7 @@ fn patch(pointer: &str, value: Value) -> Value {
 /// Returns the patch that pauses a tool for a request, or `None` if it is already paused for it.
 /// Fails if somebody else has paused the tool.
 pub fn pause(owner: &Value, kind: &str, request: RequestId) -> Result<Option<Value>, String> {
-    let (mut held, (pointer, paused)) = (Held::of(owner), setting(kind));
+    let (mut held, (pointer, paused)) = (PauseRecord::of(owner), setting(kind));
     let is_active = is_active(owner, kind);
     if held.by.is_empty() {
         if !is_active {
@@ -72,7 +72,7 @@ pub fn pause(owner: &Value, kind: &str, request: RequestId) -> Result<Option<Val
 /// Returns the patch that ends the pause for a request, or `None` if there is nothing to change.
 /// The patch resumes the tool if no other request needs the pause.
 pub fn resume(owner: &Value, kind: &str, request: RequestId) -> Option<Value> {
-    let (mut held, (pointer, paused)) = (Held::of(owner), setting(kind));
+    let (mut held, (pointer, paused)) = (PauseRecord::of(owner), setting(kind));
     let was_held = held.by.remove(&request.to_string());
     if !held.by.is_empty() {
         return was_held.then(|| json!({"metadata": {"annotations": {HELD: json!(held).to_string()}}}));
@@ -116,7 +116,7 @@ pub async fn to_pause(
     };
     let found = ObjectRef::of(&source);
     // The tool does not sync automatically, so nothing reverts the change.
-    if Held::of(&source).by.is_empty() && !is_active(&source, &found.kind) {
+    if PauseRecord::of(&source).by.is_empty() && !is_active(&source, &found.kind) {
         return Ok(None);
     }
     if let Some(body) = pause(&source, &found.kind, request)? {

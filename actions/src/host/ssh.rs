@@ -38,9 +38,9 @@ pub async fn run(
 }
 
 /// Accepts a machine only if it has one of these host keys.
-struct Known(Vec<PublicKey>);
+struct KnownHostKeys(Vec<PublicKey>);
 
-impl client::Handler for Known {
+impl client::Handler for KnownHostKeys {
     type Error = russh::Error;
 
     async fn check_server_key(&mut self, given: &PublicKeyOrCertificate) -> Result<bool, russh::Error> {
@@ -49,7 +49,7 @@ impl client::Handler for Known {
     }
 }
 
-async fn connect(ssh: &Ssh<'_>, user: &str, node: &str) -> Result<Handle<Known>, CallError> {
+async fn connect(ssh: &Ssh<'_>, user: &str, node: &str) -> Result<Handle<KnownHostKeys>, CallError> {
     let (name, port) = ssh.host_and_port(node).map_err(CallError::Failed)?;
     let read = async |file: &Path| {
         let text = tokio::fs::read_to_string(file).await;
@@ -77,7 +77,9 @@ async fn connect(ssh: &Ssh<'_>, user: &str, node: &str) -> Result<Handle<Known>,
     let algorithms: Vec<Algorithm> = known.iter().map(PublicKey::algorithm).collect();
     let preferred = Preferred { key: Cow::Owned(algorithms), ..Preferred::default() };
     let config = client::Config { preferred, ..client::Config::default() };
-    let mut session = match client::connect(Arc::new(config), (name.as_str(), port), Known(known)).await {
+    let mut session = match client::connect(Arc::new(config), (name.as_str(), port), KnownHostKeys(known))
+        .await
+    {
         Ok(session) => session,
         Err(russh::Error::UnknownKey | russh::Error::NoCommonAlgo { kind: AlgorithmKind::Key, .. }) => {
             return Err(CallError::Failed(format!(
@@ -97,7 +99,11 @@ async fn connect(ssh: &Ssh<'_>, user: &str, node: &str) -> Result<Handle<Known>,
     }
 }
 
-async fn execute(session: &Handle<Known>, command: &[String], bounds: Bounds) -> Result<Executed, CallError> {
+async fn execute(
+    session: &Handle<KnownHostKeys>,
+    command: &[String],
+    bounds: Bounds,
+) -> Result<Executed, CallError> {
     let not_sent = |error: russh::Error| CallError::NotSent(error.to_string());
     let mut channel = session.channel_open_session().await.map_err(not_sent)?;
     channel.exec(true, line(command)).await.map_err(not_sent)?;

@@ -66,13 +66,13 @@ pub(super) struct Envelope {
 
 /// The query and its cluster, for error messages.
 #[derive(Clone, Copy)]
-pub(super) struct Asked<'a> {
+pub(super) struct QueryOrigin<'a> {
     pub cluster: &'a str,
     pub query: &'a str,
     pub seconds: u64,
 }
 
-impl Asked<'_> {
+impl QueryOrigin<'_> {
     pub fn read(&self, status: u16, body: &[u8]) -> Result<(Data, Vec<String>), MetricError> {
         let cluster = self.cluster.to_string();
         if matches!(status, 401 | 403) {
@@ -151,7 +151,7 @@ pub(super) fn reading(samples: &[Sample], query: &str) -> Result<Reading, Metric
 mod tests {
     use super::*;
 
-    const ASKED: Asked<'static> = Asked { cluster: "lab", query: "up", seconds: 5 };
+    const ASKED: QueryOrigin<'static> = QueryOrigin { cluster: "lab", query: "up", seconds: 5 };
 
     fn value(result: &str) -> Result<Reading, MetricError> {
         let body = format!(r#"{{"status":"success","data":{{"resultType":"vector","result":[{result}]}}}}"#);

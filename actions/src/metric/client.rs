@@ -1,7 +1,7 @@
 //! A client for the Prometheus API, based on the crate `prometheus-http-query`.
 //! Adds warnings about incomplete results, a size limit, and long time ranges in several requests.
 
-use super::answer::{self, Asked, Line, Measured, Reading, Sample};
+use super::answer::{self, Line, Measured, QueryOrigin, Reading, Sample};
 use super::config::PrometheusConfig;
 use super::error::{MetricError, Result};
 use super::range::Range;
@@ -18,9 +18,9 @@ const AT_ONCE: usize = 8;
 
 /// A client for one cluster's Prometheus server. Clones share the connection.
 #[derive(Clone)]
-pub struct Prometheus(Arc<Inner>);
+pub struct Prometheus(Arc<ClientState>);
 
-struct Inner {
+struct ClientState {
     cluster: String,
     config: PrometheusConfig,
     /// The HTTP client. The first query creates it, because it has to read certificates.
@@ -29,7 +29,7 @@ struct Inner {
 }
 
 #[derive(Clone, Copy)]
-enum Moment {
+enum QueryTime {
     At(Timestamp),
     Through { start: i64, end: i64, step: i64 },
 }
@@ -37,7 +37,7 @@ enum Moment {
 impl Prometheus {
     /// Creates the client without reading files or connecting.
     pub fn new(cluster: &str, config: PrometheusConfig) -> Prometheus {
-        Prometheus(Arc::new(Inner {
+        Prometheus(Arc::new(ClientState {
             cluster: cluster.to_string(),
             config,
             client: tokio::sync::OnceCell::new(),
@@ -56,7 +56,7 @@ impl Prometheus {
     /// Returns the values of all matching series at one time.
     pub async fn instant(&self, query: &str, at: Timestamp) -> Result<Measured<Vec<Sample>>> {
         let mut room = ANSWER_LIMIT;
-        let (data, warnings) = self.ask(query, Moment::At(at), &mut room).await?;
+        let (data, warnings) = self.ask(query, QueryTime::At(at), &mut room).await?;
         Ok(Measured { data: answer::samples(data).map_err(|why| self.unreadable(why))?, warnings })
     }
 
@@ -70,7 +70,7 @@ impl Prometheus {
     pub async fn range(&self, query: &str, range: Range) -> Result<Measured<Vec<Line>>> {
         let (mut lines, mut warnings, mut room) = (BTreeMap::new(), Vec::new(), ANSWER_LIMIT);
         for (start, end) in range.pieces() {
-            let piece = Moment::Through { start, end, step: range.step() };
+            let piece = QueryTime::Through { start, end, step: range.step() };
             let (data, more) = self.ask(query, piece, &mut room).await?;
             answer::gather(&mut lines, data).map_err(|why| self.unreadable(why))?;
             warnings
@@ -94,8 +94,8 @@ impl Prometheus {
         level = "debug", name = "query Prometheus", skip_all,
         fields(otel.kind = "client", k8s.cluster.name = self.cluster())
     )]
-    async fn ask(&self, query: &str, moment: Moment, room: &mut usize) -> Result<(Data, Vec<String>)> {
-        let asked = Asked { cluster: self.cluster(), query, seconds: self.0.config.timeout_s };
+    async fn ask(&self, query: &str, moment: QueryTime, room: &mut usize) -> Result<(Data, Vec<String>)> {
+        let asked = QueryOrigin { cluster: self.cluster(), query, seconds: self.0.config.timeout_s };
         let asking = async {
             // Waiting for the semaphore cannot fail, because nobody closes it.
             let _turn = self.0.turns.acquire().await;
@@ -110,18 +110,18 @@ impl Prometheus {
     }
 
     /// Sends a query with GET, because some tokens do not allow POST.
-    async fn send(&self, client: &Client, query: &str, moment: Moment) -> Result<reqwest::Response> {
+    async fn send(&self, client: &Client, query: &str, moment: QueryTime) -> Result<reqwest::Response> {
         let header = self.authorization().await?;
         let milliseconds = i64::try_from(self.timeout().as_millis()).unwrap_or(i64::MAX);
         let sent = match moment {
-            Moment::At(at) => {
+            QueryTime::At(at) => {
                 let mut request = client.query(query).at(at.as_second()).timeout(milliseconds);
                 if let Some(header) = header {
                     request = request.header(AUTHORIZATION, header);
                 }
                 request.get_raw().await
             }
-            Moment::Through { start, end, step } => {
+            QueryTime::Through { start, end, step } => {
                 let mut request = client.query_range(query, start, end, step as f64).timeout(milliseconds);
                 if let Some(header) = header {
                     request = request.header(AUTHORIZATION, header);

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use std::time::{Duration, Instant};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Look {
+pub struct PrometheusHealth {
     /// Duration of the slowest Prometheus query.
     pub latency: Duration,
     /// Metrics without any series, each with the exporter that usually provides it.
@@ -22,7 +22,7 @@ const NEEDED: &[(&str, &str)] = &[
 
 impl Prometheus {
     /// Counts the series of each needed metric.
-    pub async fn look(&self, now: Timestamp) -> Result<Look, MetricError> {
+    pub async fn look(&self, now: Timestamp) -> Result<PrometheusHealth, MetricError> {
         let counts = NEEDED.iter().map(async |(metric, source)| {
             let started = Instant::now();
             let found = self.value(&format!("count({metric}{{{}}})", self.labels()), now).await?;
@@ -32,7 +32,7 @@ impl Prometheus {
             ))
         });
         let counts = futures::future::try_join_all(counts).await?;
-        Ok(Look {
+        Ok(PrometheusHealth {
             latency: counts.iter().map(|(_, took)| *took).max().unwrap_or_default(),
             missing: counts.into_iter().filter_map(|(missing, _)| missing).collect(),
         })

@@ -23,7 +23,7 @@ pub use client::Prometheus;
 pub use config::{PrometheusConfig, QueryConfig};
 pub use error::MetricError;
 pub use history::{History, NoForecast, resolution};
-pub use look::Look;
+pub use look::PrometheusHealth;
 pub use range::{Range, SETTLED};
 pub use template::{CLUSTER, METRICS, Scope, check_template};
 pub use unit::{amount, digits};

@@ -26,7 +26,7 @@ type Hidden<'a> = &'a mut dyn FnMut(&str) -> String;
 pub fn mask(value: &mut Value, hidden: Hidden<'_>) {
     match value {
         Value::String(text) => mask_text(text, hidden),
-        Value::Array(items) => Words::default().mask(items, hidden),
+        Value::Array(items) => ListMasker::default().mask(items, hidden),
         Value::Object(fields) => {
             // In a plan, the kind of the patched object is in the field `object` next to the patch.
             let is_secret = |value: Option<&Value>| value.is_some_and(|kind| kind == "Secret");
@@ -40,7 +40,7 @@ pub fn mask(value: &mut Value, hidden: Hidden<'_>) {
             let path = field("path").filter(|_| fields.contains_key("op"));
             let has_secret_name = has_secret_name || path.is_some_and(is_secret_path);
             // Read `command` before `args`, because the arguments follow the command.
-            let mut words = Words::default();
+            let mut words = ListMasker::default();
             for key in ["command", "args"] {
                 if let Some(Value::Array(items)) = fields.get_mut(key) {
                     words.mask(items, hidden);
@@ -132,13 +132,13 @@ fn named(value: &str, hidden: Hidden<'_>) -> String {
 
 /// Hides secrets in a list of strings, which can be the words of a command.
 #[derive(Default)]
-struct Words {
+struct ListMasker {
     command: Command,
     /// True if the previous word was an option such as `--token`, whose value comes next.
     is_value: bool,
 }
 
-impl Words {
+impl ListMasker {
     fn mask(&mut self, items: &mut [Value], hidden: Hidden<'_>) {
         for item in items {
             let Value::String(word) = item else {

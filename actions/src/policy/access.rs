@@ -2,7 +2,7 @@
 //! Reading and incidents change no cluster, so plans, freezes and caps do not apply.
 
 use super::compiled::Policy;
-use super::evaluate::Trial;
+use super::evaluate::Evaluation;
 use super::rule::{QUERY, Rule, Then};
 use super::types::{Access, IncidentAction, Scope, Who};
 use super::vocabulary::Variables;
@@ -29,7 +29,7 @@ impl Policy {
         let (scope, zone) = (Scope::AllNamespaces, self.zone);
         let variables =
             Variables { who, action: "", cluster, labels, scope: Some(&scope), change: None, now, zone };
-        let mut trial = Trial::new(&variables, &self.env);
+        let mut trial = Evaluation::new(&variables, &self.env);
         let refuses = |rule: &Rule| matches!(rule.then, Then::Refuse { .. });
         // A condition on the query or the namespace has no result here.
         // If a rule has such a condition, the person may be able to read something.
@@ -108,7 +108,7 @@ impl Policy {
             now,
             zone: self.zone,
         };
-        match self.first_match(word, None, &mut Trial::new(&variables, &self.env)) {
+        match self.first_match(word, None, &mut Evaluation::new(&variables, &self.env)) {
             Some(Rule { then: Then::Refuse { message }, name, when, .. }) => {
                 let reason = message.clone().unwrap_or_else(|| format!("The rule \"{name}\" refuses this."));
                 let by_namespace = when.as_ref().is_some_and(|when| when.text.contains("target.namespace"));

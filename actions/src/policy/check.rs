@@ -3,7 +3,7 @@
 //! Without this check, people would only notice a typo when they need the rule.
 
 use super::types::Who;
-use super::vocabulary::{Change, ONLY_FOR_CHANGES, VARIABLES, Variables, WEEKDAYS};
+use super::vocabulary::{ChangeVariables, ONLY_FOR_CHANGES, VARIABLES, Variables, WEEKDAYS};
 use crate::catalogue::catalogue;
 use cel::common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, SelectExpr, SourceInfo, operators};
 use cel::common::types::CelBool;
@@ -61,12 +61,12 @@ impl std::ops::BitOr for Depends {
 
 /// An error in a condition, with its byte offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Fault {
+pub(super) struct ConditionError {
     pub offset: usize,
     pub message: String,
 }
 
-pub(super) struct Check<'a> {
+pub(super) struct ConditionChecker<'a> {
     names: &'a Names<'a>,
     info: &'a SourceInfo,
     sample: Context<'static, 'static>,
@@ -74,15 +74,15 @@ pub(super) struct Check<'a> {
     bound: Vec<String>,
     depth: usize,
     /// Warnings about valid conditions that probably do not mean what their author wanted.
-    pub warnings: Vec<Fault>,
+    pub warnings: Vec<ConditionError>,
 }
 
-type Result<T, E = Fault> = std::result::Result<T, E>;
+type Result<T, E = ConditionError> = std::result::Result<T, E>;
 
-impl<'a> Check<'a> {
+impl<'a> ConditionChecker<'a> {
     pub fn new(names: &'a Names<'a>, env: &Arc<Env>, info: &'a SourceInfo) -> Self {
         let sample = SAMPLE.variables().bind(env);
-        Check { names, info, sample, bound: Vec::new(), depth: 0, warnings: Vec::new() }
+        ConditionChecker { names, info, sample, bound: Vec::new(), depth: 0, warnings: Vec::new() }
     }
 
     /// Type-checks the condition; it must return a boolean.
@@ -91,7 +91,7 @@ impl<'a> Check<'a> {
         match Value::resolve_val(expression, &self.sample) {
             Ok(value) if !depends.params && value.downcast_ref::<CelBool>().is_none() => {
                 let kind = value.get_type().name();
-                Err(Fault {
+                Err(ConditionError {
                     offset: 0,
                     message: format!("a condition must be true or false; this is {kind}"),
                 })
@@ -307,9 +307,9 @@ impl<'a> Check<'a> {
         }
     }
 
-    fn fault(&self, node: &IdedExpr, message: impl Into<String>) -> Fault {
+    fn fault(&self, node: &IdedExpr, message: impl Into<String>) -> ConditionError {
         let offset = self.info.offset_for(node.id).map_or(0, |(start, _)| start as usize);
-        Fault { offset, message: message.into() }
+        ConditionError { offset, message: message.into() }
     }
 }
 
@@ -385,7 +385,7 @@ impl Sample {
             cluster: "prod",
             labels: &self.labels,
             scope: None,
-            change: Some(Change {
+            change: Some(ChangeVariables {
                 actor: &self.actor,
                 parameters: &self.plan.parameters,
                 why: "",

@@ -16,7 +16,7 @@ pub struct Compliance {
 }
 
 #[derive(Deserialize)]
-struct Answer {
+struct ComplianceVerdict {
     allow: bool,
     #[serde(default)]
     reason: String,
@@ -41,12 +41,12 @@ impl Compliance {
         });
         let answer = self.webhook.post("application/json", body.to_string()).await;
         let answer = answer.and_then(|answer| {
-            json::read::<Answer>(&answer).map_err(|error| format!("invalid response: {error}"))
+            json::read::<ComplianceVerdict>(&answer).map_err(|error| format!("invalid response: {error}"))
         });
         let cluster = &plan.target.cluster;
         match answer {
-            Ok(Answer { allow: true, .. }) => None,
-            Ok(Answer { reason, .. }) => {
+            Ok(ComplianceVerdict { allow: true, .. }) => None,
+            Ok(ComplianceVerdict { reason, .. }) => {
                 let reason: String = reason.trim().chars().take(500).collect();
                 Some(format!("The compliance check refuses this. {reason}").trim_end().to_string())
             }

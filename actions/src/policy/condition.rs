@@ -5,7 +5,7 @@
 //! Petrel allows only a small part of CEL, to keep conditions readable and cheap.
 //! The check refuses unknown names, and comparisons between types that can never be equal.
 
-use super::check::{Check, Fault, Names, brief, clip};
+use super::check::{ConditionChecker, ConditionError, Names, brief, clip};
 use cel::{Context, Env, IdedExpr, Value, common::types::CelBool};
 use std::sync::Arc;
 
@@ -16,21 +16,21 @@ const LONGEST: usize = 2_000;
 pub(super) struct Condition {
     pub text: String,
     expression: IdedExpr,
-    /// See [`Check::warnings`].
-    pub warnings: Vec<Fault>,
+    /// See [`ConditionChecker::warnings`].
+    pub warnings: Vec<ConditionError>,
 }
 
 impl Condition {
     /// Parses and checks a condition. Needs a large stack: see [`with_big_stack`].
-    pub fn compile(text: &str, names: &Names<'_>, env: &Arc<Env>) -> Result<Condition, Fault> {
+    pub fn compile(text: &str, names: &Names<'_>, env: &Arc<Env>) -> Result<Condition, ConditionError> {
         if text.len() > LONGEST {
-            return Err(Fault {
+            return Err(ConditionError {
                 offset: 0,
                 message: format!("a condition may have {LONGEST} bytes, this one has {}", text.len()),
             });
         }
         let program = env.compile(text).map_err(|errors| syntax(text, &errors))?;
-        let mut check = Check::new(names, env, program.source_info());
+        let mut check = ConditionChecker::new(names, env, program.source_info());
         check.whole(program.expression())?;
         let (expression, warnings) = (program.expression().clone(), check.warnings);
         Ok(Condition { text: text.to_string(), expression, warnings })
@@ -47,9 +47,9 @@ impl Condition {
 }
 
 /// Returns the first syntax error of a condition, mostly in the parser's words.
-fn syntax(text: &str, errors: &cel::ParseErrors) -> Fault {
+fn syntax(text: &str, errors: &cel::ParseErrors) -> ConditionError {
     let Some(first) = errors.errors.first() else {
-        return Fault { offset: 0, message: "this is not a condition".to_string() };
+        return ConditionError { offset: 0, message: "this is not a condition".to_string() };
     };
     let line = usize::try_from(first.pos.0).unwrap_or_default().saturating_sub(1);
     let column = usize::try_from(first.pos.1).unwrap_or_default().saturating_sub(1);
@@ -66,7 +66,7 @@ fn syntax(text: &str, errors: &cel::ParseErrors) -> Fault {
         }
         other => clip(other),
     };
-    Fault { offset: line_start + inner, message }
+    ConditionError { offset: line_start + inner, message }
 }
 
 /// Runs `work` on a thread with a large stack. The CEL parser is recursive.

@@ -6,11 +6,11 @@
 //! A rule that allows or asks for approval then does not match.
 
 use super::compiled::{Policy, is_internal};
-use super::evaluate::Trial;
+use super::evaluate::Evaluation;
 use super::freeze::InForce;
 use super::rule::{BREAK_GLASS, Cap, Limit, QUERY, Rule, Then};
-use super::types::{Access, Asked, Explained, Facts, Scope, Who};
-use super::vocabulary::{Change, Variables};
+use super::types::{Access, Explained, Facts, RequestFacts, Scope, Who};
+use super::vocabulary::{ChangeVariables, Variables};
 use jiff::Timestamp;
 use ledger::{
     Ask, ConcurrencyLimit, Counted, Decision, LimitReached, MaskedPlan, Refusal, Share, Start, approval_ends,
@@ -20,8 +20,6 @@ use ledger::{
 pub const DEFAULT_RULE: &str = "default";
 /// The text of a refusal because a reason (`--why`) is missing.
 pub const NEEDS_WHY: &str = "This needs a reason: add --why \"...\".";
-/// The text of a refusal because the change needs a pull request.
-pub const NEEDS_PULL_REQUEST: &str = "This change must be made in the manifests. Open a pull request for it.";
 
 impl Policy {
     /// Decides about the change of one object.
@@ -36,7 +34,7 @@ impl Policy {
     /// Only `plan` is unknown at this point.
     /// A CEL condition that depends on it fails, unless the known part decides:
     /// For example, `false && plan.risk == "high"` is false without a plan.
-    pub fn refuses_every_plan(&self, asked: Asked<'_>) -> Option<Explained> {
+    pub fn refuses_every_plan(&self, asked: RequestFacts<'_>) -> Option<Explained> {
         let mut trial = self.trial(&asked, None);
         let decision = match self.stopped(&asked, &mut trial) {
             Some(refusal) => refusal,
@@ -46,7 +44,7 @@ impl Policy {
     }
 
     /// Returns a refusal if all rules that might match refuse, up to the first certain match.
-    fn refused_by_rules(&self, asked: &Asked<'_>, trial: &mut Trial<'_>) -> Option<Decision> {
+    fn refused_by_rules(&self, asked: &RequestFacts<'_>, trial: &mut Evaluation<'_>) -> Option<Decision> {
         let key = key(asked.ask);
         for rule in self.rules.iter().filter(|rule| rule.actions.contains(key)) {
             // Like `first_match`, skip rules that allow without approval if a person must agree.
@@ -69,7 +67,7 @@ impl Policy {
         Some(unmatched(asked, asked.ask.with_person.as_deref(), trial))
     }
 
-    fn judge(&self, facts: &Facts<'_>, trial: &mut Trial<'_>) -> Decision {
+    fn judge(&self, facts: &Facts<'_>, trial: &mut Evaluation<'_>) -> Decision {
         let asked = &facts.asked;
         if let Some(refusal) = self.stopped(asked, trial) {
             return refusal;
@@ -83,7 +81,7 @@ impl Policy {
 
     /// Returns a refusal that does not depend on the rules for changes.
     /// Reasons are an unreadable target, break-glass without a reason, a freeze, and a full cap.
-    fn stopped(&self, asked: &Asked<'_>, trial: &mut Trial<'_>) -> Option<Decision> {
+    fn stopped(&self, asked: &RequestFacts<'_>, trial: &mut Evaluation<'_>) -> Option<Decision> {
         let target = Access::describe(&asked.ask.target).scope;
         if let Some((rule, reason)) = self.unreadable(asked, &target) {
             trial.note(format!("rule \"{rule}\": refuses describe, and a plan shows its target"));
@@ -110,17 +108,17 @@ impl Policy {
     /// Returns the rule and the reason if the requester may not `describe` what planning reads.
     /// People see it in the plan, its diff and the errors of planning (G13).
     /// Returns `None` for Petrel's own requests, because no person reads the answers.
-    pub(crate) fn unreadable(&self, asked: &Asked<'_>, scope: &Scope) -> Option<(String, String)> {
-        let Asked { who, ask, cluster_labels, now, .. } = asked;
+    pub(crate) fn unreadable(&self, asked: &RequestFacts<'_>, scope: &Scope) -> Option<(String, String)> {
+        let RequestFacts { who, ask, cluster_labels, now, .. } = asked;
         if is_internal(&ask.actor) {
             return None;
         }
         let access = Access { scope: scope.clone(), ..Access::describe(&ask.target) };
         let (rule, reason) = self.refusal(QUERY, who, &access, cluster_labels, *now)?;
-        Some((rule, format!("You may not change what you may not describe. {reason}")))
+        Some((rule, format!("To change this object, you need permission to describe it. {reason}")))
     }
 
-    fn frozen(&self, asked: &Asked<'_>, trial: &mut Trial<'_>) -> Option<InForce<'_>> {
+    fn frozen(&self, asked: &RequestFacts<'_>, trial: &mut Evaluation<'_>) -> Option<InForce<'_>> {
         let key = key(asked.ask);
         for freeze in &self.freezes {
             let name = &freeze.name;
@@ -139,7 +137,7 @@ impl Policy {
         None
     }
 
-    fn capped(&self, asked: &Asked<'_>, trial: &mut Trial<'_>) -> Option<Decision> {
+    fn capped(&self, asked: &RequestFacts<'_>, trial: &mut Evaluation<'_>) -> Option<Decision> {
         let key = key(asked.ask);
         for cap in self.caps.iter().filter(|cap| !cap.except.contains(key)) {
             // Requests that run now do not affect a request that starts later.
@@ -181,7 +179,7 @@ impl Policy {
     pub fn start(&self, facts: Facts<'_>) -> Result<Start, Refusal> {
         if self.is_freeze_time(facts.asked.now) {
             for ask in facts.each() {
-                let asked = Asked { ask: &ask, ..facts.asked };
+                let asked = RequestFacts { ask: &ask, ..facts.asked };
                 if let Some(in_force) = self.frozen(&asked, &mut self.trial(&asked, Some(facts.plan))) {
                     return in_force.wait(asked.now, ask.not_before.is_some()).map(Start::After);
                 }
@@ -228,7 +226,7 @@ impl Policy {
         counted
     }
 
-    fn trial<'v>(&self, asked: &Asked<'v>, plan: Option<&'v MaskedPlan>) -> Trial<'v> {
+    fn trial<'v>(&self, asked: &RequestFacts<'v>, plan: Option<&'v MaskedPlan>) -> Evaluation<'v> {
         let ask = asked.ask;
         let variables = Variables {
             who: asked.who,
@@ -236,7 +234,7 @@ impl Policy {
             cluster: &ask.target.cluster,
             labels: asked.cluster_labels,
             scope: None,
-            change: Some(Change {
+            change: Some(ChangeVariables {
                 actor: &ask.actor,
                 parameters: &ask.parameters,
                 why: ask.why.as_deref().unwrap_or_default(),
@@ -250,7 +248,7 @@ impl Policy {
             now: asked.starts(),
             zone: self.zone,
         };
-        Trial::new(&variables, &self.env)
+        Evaluation::new(&variables, &self.env)
     }
 
     /// Returns the first matching rule.
@@ -259,7 +257,7 @@ impl Policy {
         &self,
         key: &str,
         with_person: Option<&str>,
-        trial: &mut Trial<'_>,
+        trial: &mut Evaluation<'_>,
     ) -> Option<&Rule> {
         self.rules.iter().find(|rule| {
             let name = &rule.name;
@@ -281,7 +279,7 @@ impl Policy {
         })
     }
 
-    fn apply(&self, rule: &Rule, asked: &Asked<'_>, trial: &mut Trial<'_>) -> Decision {
+    fn apply(&self, rule: &Rule, asked: &RequestFacts<'_>, trial: &mut Evaluation<'_>) -> Decision {
         let name = rule.name.clone();
         if rule.needs_why && !has_why(asked.ask) {
             trial.note(format!("rule \"{name}\": needs a reason, and none was given"));
@@ -293,7 +291,7 @@ impl Policy {
                 let reason = message.clone().unwrap_or_else(|| format!("The rule \"{name}\" refuses this."));
                 Decision::Refuse { rule: name, reason }
             }
-            Then::PullRequest => Decision::Refuse { rule: name, reason: NEEDS_PULL_REQUEST.to_string() },
+            Then::PullRequest => Decision::pull_request(name),
             Then::Approve(written) => {
                 // Refuse now if too few people can approve.
                 let quorum = self.quorum_for(&asked.who.person, written);
@@ -310,7 +308,7 @@ impl Policy {
                         format!("only {}", others.join(", "))
                     };
                     let reason = format!(
-                        "{} approval(s) from {} are needed, and besides you {there} can approve. Let someone else make the request, \
+                        "Approvals needed: {} from {}. Besides you, {there} can approve. Let someone else make the request, \
                          or add people to these groups: in the policy file, or in the value `people` of the Helm chart.",
                         quorum.votes,
                         quorum.groups.join(" or "),
@@ -331,7 +329,7 @@ pub(crate) fn refused_by(full: &LimitReached, who: &Who, ask: &Ask) -> Decision 
 }
 
 /// Returns the refusal if no rule matches.
-fn unmatched(asked: &Asked<'_>, with_person: Option<&str>, trial: &mut Trial<'_>) -> Decision {
+fn unmatched(asked: &RequestFacts<'_>, with_person: Option<&str>, trial: &mut Evaluation<'_>) -> Decision {
     let (ask, key) = (asked.ask, key(asked.ask));
     trial.note(format!("no rule for {key} matched: refused by default"));
     let way = if ask.break_glass { "No break-glass rule" } else { "No rule" };

@@ -3,14 +3,15 @@
 
 use super::compiled::Policy;
 use super::decide::NEEDS_WHY;
-use super::types::{Asked, Explained, Facts};
+use super::types::{Explained, Facts, RequestFacts};
 use ledger::Decision;
 
 impl Policy {
     pub fn decide(&self, facts: Facts<'_>) -> Explained {
         let asks = facts.each();
         let decided = asks.iter().map(|ask| {
-            let mut explained = self.decide_one(Facts { asked: Asked { ask, ..facts.asked }, ..facts });
+            let mut explained =
+                self.decide_one(Facts { asked: RequestFacts { ask, ..facts.asked }, ..facts });
             if let Decision::Refuse { reason, .. } = &mut explained.decision
                 && asks.len() > 1
                 && reason != NEEDS_WHY

@@ -6,17 +6,17 @@ use cel::{Context, Env};
 use std::sync::Arc;
 
 /// Evaluates conditions with the variables of one request, and records a trace of the results.
-pub(super) struct Trial<'v> {
+pub(super) struct Evaluation<'v> {
     context: Context<'v, 'v>,
     /// False before planning. Conditions on the plan then have no result.
     is_complete: bool,
     pub trace: Vec<String>,
 }
 
-impl<'v> Trial<'v> {
-    pub fn new(variables: &Variables<'v>, env: &Arc<Env>) -> Trial<'v> {
+impl<'v> Evaluation<'v> {
+    pub fn new(variables: &Variables<'v>, env: &Arc<Env>) -> Evaluation<'v> {
         let is_complete = variables.change.as_ref().is_none_or(|change| change.plan.is_some());
-        Trial { context: variables.bind(env), is_complete, trace: Vec::new() }
+        Evaluation { context: variables.bind(env), is_complete, trace: Vec::new() }
     }
 
     pub fn note(&mut self, line: String) {

@@ -49,7 +49,7 @@ pub(super) struct OnCall {
 #[serde(deny_unknown_fields)]
 pub(super) struct Rule {
     pub name: Spanned<String>,
-    pub action: Spanned<Words>,
+    pub action: Spanned<OneOrMany>,
     pub when: Option<Spanned<String>>,
     pub decide: Spanned<Verdict>,
     pub votes: Option<Spanned<u32>>,
@@ -81,7 +81,7 @@ pub(super) struct Freeze {
     pub lasts: Option<Spanned<String>>,
     pub timezone: Option<Spanned<String>>,
     pub when: Option<Spanned<String>>,
-    pub except: Option<Spanned<Words>>,
+    pub except: Option<Spanned<OneOrMany>>,
 }
 
 #[derive(Deserialize)]
@@ -92,29 +92,29 @@ pub(super) struct Cap {
     pub per_hour: Option<u32>,
     pub at_once: Option<u32>,
     pub when: Option<Spanned<String>>,
-    pub except: Option<Spanned<Words>>,
+    pub except: Option<Spanned<OneOrMany>>,
 }
 
 /// One string or a list of strings.
-pub(super) struct Words(pub Vec<String>);
+pub(super) struct OneOrMany(pub Vec<String>);
 
-impl<'de> Deserialize<'de> for Words {
+impl<'de> Deserialize<'de> for OneOrMany {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct OneOrMore;
         impl<'de> de::Visitor<'de> for OneOrMore {
-            type Value = Words;
+            type Value = OneOrMany;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a word or a list of words")
             }
-            fn visit_str<E: de::Error>(self, word: &str) -> Result<Words, E> {
-                Ok(Words(vec![word.to_string()]))
+            fn visit_str<E: de::Error>(self, word: &str) -> Result<OneOrMany, E> {
+                Ok(OneOrMany(vec![word.to_string()]))
             }
-            fn visit_seq<A: de::SeqAccess<'de>>(self, mut list: A) -> Result<Words, A::Error> {
+            fn visit_seq<A: de::SeqAccess<'de>>(self, mut list: A) -> Result<OneOrMany, A::Error> {
                 let mut words = Vec::new();
                 while let Some(word) = list.next_element()? {
                     words.push(word);
                 }
-                Ok(Words(words))
+                Ok(OneOrMany(words))
             }
         }
         deserializer.deserialize_any(OneOrMore)

@@ -22,11 +22,11 @@ const POLL: Duration = Duration::from_millis(500);
 /// The current policy. Clones share it, and a reload replaces it for all.
 #[derive(Clone)]
 pub struct PolicyHandle {
-    inner: Arc<Inner>,
+    inner: Arc<PolicyState>,
     compliance: Option<Compliance>,
 }
 
-struct Inner {
+struct PolicyState {
     /// The policy file. `None` for a policy that never changes.
     file: Option<PathBuf>,
     current: ArcSwap<Policy>,
@@ -50,7 +50,7 @@ impl PolicyHandle {
 
     fn new(file: Option<PathBuf>, policy: Policy) -> PolicyHandle {
         PolicyHandle {
-            inner: Arc::new(Inner {
+            inner: Arc::new(PolicyState {
                 file,
                 current: ArcSwap::from_pointee(policy),
                 refused: ArcSwapOption::empty(),

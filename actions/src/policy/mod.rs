@@ -31,10 +31,10 @@ pub(crate) use check::which;
 pub use compiled::Policy;
 pub use compliance::Compliance;
 pub(crate) use decide::refused_by;
-pub use decide::{DEFAULT_RULE, NEEDS_PULL_REQUEST, NEEDS_WHY};
+pub use decide::{DEFAULT_RULE, NEEDS_WHY};
 pub use handle::PolicyHandle;
 pub use planned::PlannedStart;
 pub use types::{
-    Access, Asked, Budgets, CLUSTERS, Explained, Facts, IncidentAction, PolicyError, Scope, Who,
+    Access, Budgets, CLUSTERS, Explained, Facts, IncidentAction, PolicyError, RequestFacts, Scope, Who,
 };
 pub use voters::OnCall;

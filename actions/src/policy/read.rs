@@ -1,9 +1,9 @@
 //! Compiles a policy file. Reports mistakes with line and column.
 
-use super::check::{Fault, which};
+use super::check::{ConditionError, which};
 use super::compiled::{Member, Policy};
 use super::condition::{Condition, environment, with_big_stack};
-use super::file::{Verdict, Words};
+use super::file::{OneOrMany, Verdict};
 use super::freeze::Freeze;
 use super::members::{kubernetes_word, members, nobody_in, rotations};
 use super::rule::{BREAK_GLASS, Cap, Limit, QUERY, Rule, Then};
@@ -64,7 +64,7 @@ fn read(source: &Source<'_>, actions: &[&str], queries: &[&str]) -> Result<Polic
     let on_call = rotations.iter().map(|rotation| rotation.name.as_str()).collect();
     let people = members.iter().map(|member| member.person.0.as_str()).collect();
     let (env, warnings) = (environment(), RefCell::default());
-    let reader = Reader {
+    let reader = RuleReader {
         source,
         actions,
         queries,
@@ -106,7 +106,7 @@ fn read(source: &Source<'_>, actions: &[&str], queries: &[&str]) -> Result<Polic
 }
 
 /// Reads rules, freezes and caps. Its fields contain the names that they may use.
-struct Reader<'a> {
+struct RuleReader<'a> {
     source: &'a Source<'a>,
     actions: &'a [&'a str],
     queries: &'a [&'a str],
@@ -121,7 +121,7 @@ struct Reader<'a> {
     warnings: RefCell<Vec<PolicyError>>,
 }
 
-impl Reader<'_> {
+impl RuleReader<'_> {
     fn rules(&self, written: &[file::Rule]) -> Result<Vec<Rule>> {
         let mut rules = Vec::new();
         let mut names = BTreeSet::new();
@@ -301,7 +301,7 @@ impl Reader<'_> {
 
     /// Reads action names and expands `*`.
     /// `special` are allowed names that are not in the catalogue.
-    fn actions(&self, words: &Spanned<Words>, special: &[&str]) -> Result<BTreeSet<String>> {
+    fn actions(&self, words: &Spanned<OneOrMany>, special: &[&str]) -> Result<BTreeSet<String>> {
         let known = [self.actions, special].concat();
         let mut actions = BTreeSet::new();
         for word in &words.get_ref().0 {
@@ -321,7 +321,7 @@ impl Reader<'_> {
         Ok(actions)
     }
 
-    fn except(&self, words: Option<&Spanned<Words>>) -> Result<BTreeSet<String>> {
+    fn except(&self, words: Option<&Spanned<OneOrMany>>) -> Result<BTreeSet<String>> {
         words.map_or(Ok(BTreeSet::new()), |words| self.actions(words, &[BREAK_GLASS]))
     }
 
@@ -333,8 +333,9 @@ impl Reader<'_> {
         }
         let words =
             check::Names { actions: &actions, people: &self.people, groups: &self.groups, without_plan };
-        let locate =
-            |fault: Fault| self.source.error(self.source.inside(&text.span(), fault.offset), fault.message);
+        let locate = |fault: ConditionError| {
+            self.source.error(self.source.inside(&text.span(), fault.offset), fault.message)
+        };
         let mut condition = Condition::compile(text.get_ref(), &words, &self.env).map_err(locate)?;
         self.warnings.borrow_mut().extend(condition.warnings.drain(..).map(locate));
         Ok(Some(condition))

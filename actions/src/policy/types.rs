@@ -14,7 +14,7 @@ pub struct Who {
 
 /// What the policy knows about a request before planning.
 #[derive(Clone, Copy)]
-pub struct Asked<'a> {
+pub struct RequestFacts<'a> {
     pub who: &'a Who,
     pub ask: &'a Ask,
     pub cluster_labels: &'a BTreeMap<String, String>,
@@ -24,7 +24,7 @@ pub struct Asked<'a> {
     pub now: Timestamp,
 }
 
-impl Asked<'_> {
+impl RequestFacts<'_> {
     /// Returns when the change starts if it is approved: now, or at its planned start.
     pub(super) fn starts(&self) -> Timestamp {
         self.ask.not_before.map_or(self.now, |at| at.max(self.now))
@@ -42,7 +42,7 @@ pub type Budgets = BTreeMap<String, Option<i64>>;
 /// Everything that a policy decision depends on.
 #[derive(Clone, Copy)]
 pub struct Facts<'a> {
-    pub asked: Asked<'a>,
+    pub asked: RequestFacts<'a>,
     pub plan: &'a MaskedPlan,
 }
 
@@ -50,7 +50,7 @@ impl Facts<'_> {
     /// Returns the requests that the policy decides about.
     /// Returns one for each object that the plan changes, or only the request itself.
     pub(super) fn each(&self) -> Vec<Ask> {
-        let Facts { asked: Asked { ask, .. }, plan } = self;
+        let Facts { asked: RequestFacts { ask, .. }, plan } = self;
         let mut targets: Vec<Target> = Vec::new();
         for object in plan.steps.iter().flat_map(|step| step.shown().changes()).filter(|_| plan.flow.each) {
             let (cluster, uid) = (plan.target.cluster.clone(), None);

@@ -55,13 +55,13 @@ pub(super) struct Variables<'v> {
     pub labels: &'v BTreeMap<String, String>,
     /// What a query reads. `None` for changes, which use the target of the request.
     pub scope: Option<&'v Scope>,
-    pub change: Option<Change<'v>>,
+    pub change: Option<ChangeVariables<'v>>,
     pub now: Timestamp,
     pub zone: chrono_tz::Tz,
 }
 
 /// The variables that only changes have.
-pub(super) struct Change<'v> {
+pub(super) struct ChangeVariables<'v> {
     pub actor: &'v Actor,
     pub parameters: &'v Value,
     /// The reason of the request. Empty if there is none.

@@ -80,7 +80,7 @@ async fn look(
 ) -> Result<Answer> {
     let (history, object) = past(cluster, namespace, typed, metric, horizon, now).await?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
-    let subject = Subject {
+    let subject = ForecastSubject {
         metric: metric.to_string(),
         workload: format!("{} {}", text(&object["kind"]), text(&object["metadata"]["name"])),
         place: place(cluster, object["metadata"]["namespace"].as_str()),
@@ -118,7 +118,7 @@ async fn past(
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Expected {
+pub struct ForecastValue {
     /// The highest load in the requested time, in the metric's unit.
     pub value: f64,
     /// The time of the highest load, as a Unix timestamp.
@@ -137,7 +137,7 @@ pub async fn expected(
     ahead: Duration,
     quantile: f64,
     now: Timestamp,
-) -> Result<Expected> {
+) -> Result<ForecastValue> {
     // Callers may read only this namespace.
     let target = reference(typed, Some(namespace))?;
     if target.namespace.is_none() && target.name != namespace {
@@ -158,38 +158,38 @@ pub async fn expected(
     let highest = (0..values.len()).max_by(|a, b| values[*a].total_cmp(&values[*b]).then(b.cmp(a)));
     let highest = highest.ok_or_else(given_up)?;
     let at = series.time_at(series.values().len() + highest).unwrap_or_default();
-    Ok(Expected { value: values[highest], at, newest })
+    Ok(ForecastValue { value: values[highest], at, newest })
 }
 
 fn given_up() -> QueryError {
     QueryError::Invalid("Petrel failed to compute the forecast; please report this as a bug".into())
 }
 
-struct Subject {
+struct ForecastSubject {
     metric: String,
     workload: String,
     place: String,
     horizon: Duration,
-    room: Room,
+    room: TotalResources,
 }
 
 /// The total requests and limits of all replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-struct Room {
+struct TotalResources {
     requests: Option<f64>,
     limits: Option<f64>,
 }
 
-impl Room {
+impl TotalResources {
     /// Returns the limit, or the request if there is no limit.
     fn capacity(self) -> Option<(f64, &'static str)> {
         self.limits.map(|limit| (limit, "limit")).or(self.requests.map(|request| (request, "request")))
     }
 }
 
-fn room(workload: &Value, metric: &str) -> Room {
+fn room(workload: &Value, metric: &str) -> TotalResources {
     if !matches!(metric, "cpu" | "memory") {
-        return Room::default();
+        return TotalResources::default();
     }
     let replicas = match workload["kind"].as_str() {
         Some("DaemonSet") => &workload["status"]["desiredNumberScheduled"],
@@ -206,10 +206,10 @@ fn room(workload: &Value, metric: &str) -> Room {
         let sum: Quantity = each.collect::<Option<Vec<_>>>()?.into_iter().sum();
         Some(sum.millis() as f64 / 1000.0 * replicas).filter(|sum| *sum > 0.0)
     };
-    Room { requests: sum("requests"), limits: sum("limits") }
+    TotalResources { requests: sum("requests"), limits: sum("limits") }
 }
 
-impl Subject {
+impl ForecastSubject {
     fn answer(&self, history: History, now: Timestamp) -> Answer {
         let warnings = history.warnings.clone();
         match history.forecast(self.horizon, now) {
@@ -243,7 +243,7 @@ impl Subject {
         };
         let expected = forecast.mean[peak];
         let mut text = format!(
-            "Expected to peak at {} around {} (80 %: {} to {}).",
+            "Expected to peak at {} around {} (80 % likely between {} and {}).",
             say(expected),
             moment(&series, now + peak),
             say(near.lower[peak]),
@@ -321,13 +321,13 @@ mod tests {
 
     const START: i64 = 1_767_225_600;
 
-    fn subject(requests: Option<f64>, limits: Option<f64>) -> Subject {
-        Subject {
+    fn subject(requests: Option<f64>, limits: Option<f64>) -> ForecastSubject {
+        ForecastSubject {
             metric: "cpu".into(),
             workload: "Deployment checkout".into(),
             place: "prod-eu/shop".into(),
             horizon: Duration::from_secs(24 * 3600),
-            room: Room { requests, limits },
+            room: TotalResources { requests, limits },
         }
     }
 
@@ -349,7 +349,9 @@ mod tests {
         assert_eq!(answer.title, "cpu of Deployment checkout in prod-eu/shop, next 24h");
         let text = answer.text.unwrap();
         assert!(
-            text.starts_with("Expected to peak at 1.5 cores around 2026-01-15 18:00 UTC (80 %: 1."),
+            text.starts_with(
+                "Expected to peak at 1.5 cores around 2026-01-15 18:00 UTC (80 % likely between 1."
+            ),
             "{text}"
         );
         assert!(text.ends_with("That is 75 % of the request of 2 cores."), "{text}");
@@ -421,10 +423,10 @@ mod tests {
                 {"resources": {"requests": {"cpu": "250m", "memory": "64Mi"}, "limits": {"cpu": "1"}}}, second]}}}})
         };
         let both = workload(json!({"resources": {"requests": {"cpu": "0.5"}, "limits": {"cpu": "500m"}}}));
-        assert_eq!(room(&both, "cpu"), Room { requests: Some(3.0), limits: Some(6.0) });
-        assert_eq!(room(&both, "memory"), Room::default());
-        assert_eq!(room(&workload(json!({})), "cpu"), Room::default());
-        assert_eq!(room(&both, "qps"), Room::default());
+        assert_eq!(room(&both, "cpu"), TotalResources { requests: Some(3.0), limits: Some(6.0) });
+        assert_eq!(room(&both, "memory"), TotalResources::default());
+        assert_eq!(room(&workload(json!({})), "cpu"), TotalResources::default());
+        assert_eq!(room(&both, "qps"), TotalResources::default());
     }
 
     #[test]

@@ -26,7 +26,7 @@ impl Query for Logs {
             .about("Show the last lines that a container wrote")
             .arg(target("pod/<name>, or a workload: one of its pods is picked"))
             .arg(option("container", "NAME", "Which container; by default the first"))
-            .arg(flag("previous", "Show the logs of the run before the last restart"))
+            .arg(flag("previous", "Show the logs from before the container's last restart"))
             .arg(
                 option("tail", "LINES", "How many lines")
                     .default_value(USUAL_LINES)

@@ -20,9 +20,9 @@ pub(crate) mod selector;
 mod table;
 mod top;
 
-pub use self::forecast::{Expected, expected};
+pub use self::forecast::{ForecastValue, expected};
 pub use nodes::pools_that_run_out;
-pub(crate) use nodes::{Need, need, nodes_of_pool};
+pub(crate) use nodes::{NodesNeeded, need, nodes_of_pool};
 pub use question::{Answer, Plot, Query, QueryContext, QueryError, flag, option};
 
 pub fn queries() -> &'static [&'static dyn Query] {

@@ -54,7 +54,7 @@ impl Query for NodesForecast {
 }
 
 /// The number of nodes that a pool needs after losing its largest zone and one more node.
-pub(crate) struct Need {
+pub(crate) struct NodesNeeded {
     /// The number of nodes for the current pods.
     pub now: u32,
     /// The number of nodes for the pods after the expected growth.
@@ -76,7 +76,7 @@ pub(crate) async fn need(
     names: &[String],
     ahead: Duration,
     at: Timestamp,
-) -> Result<Need, ClusterError> {
+) -> Result<NodesNeeded, ClusterError> {
     let (nodes, pods) = nodes_and_pods(cluster).await?;
     let is_ours = |node: &&Value| names.iter().any(|name| node["metadata"]["name"] == name.as_str());
     let (ours, others): (Vec<&Value>, Vec<&Value>) = nodes.iter().partition(is_ours);
@@ -84,14 +84,14 @@ pub(crate) async fn need(
     let mut all = vec![pool("pool".into(), &ours, &pods)];
     all.extend(pools(&others, &pods));
     let (past, note) = past(cluster, &all, at - SETTLED).await;
-    let outlook = Outlook::of(&all[0], past.into_iter().next().unwrap_or_default(), ahead);
+    let outlook = PoolForecast::of(&all[0], past.into_iter().next().unwrap_or_default(), ahead);
     let mut facts = vec![("Runs out".to_string(), outlook.runs_out())];
     facts.extend(outlook.grows().map(|grows| ("Growth".to_string(), grows)));
     facts.extend(note.map(|note| ("Growth".to_string(), format!("unknown: {note}"))));
     if outlook.misfits > 0 {
         facts.push(("Pods too large for these nodes".into(), outlook.misfits.to_string()));
     }
-    Ok(Need { now: outlook.needed.0, then: outlook.needed.1, facts })
+    Ok(NodesNeeded { now: outlook.needed.0, then: outlook.needed.1, facts })
 }
 
 /// Returns the node pools whose cpu or memory will probably run out within `ahead`.
@@ -106,7 +106,7 @@ pub async fn pools_that_run_out(
     let (past, _) = past(cluster, &pools, now).await;
     let days = ahead.as_secs_f64() / DAY_S as f64;
     let runs_out = |(pool, used)| {
-        let (resource, likely, _) = Outlook::of(pool, used, ahead).first()?;
+        let (resource, likely, _) = PoolForecast::of(pool, used, ahead).first()?;
         Some((pool.name.clone(), resource, likely.filter(|likely| *likely <= days)?))
     };
     Ok(pools.iter().zip(past).filter_map(runs_out).collect())
@@ -140,8 +140,8 @@ async fn look(cluster: &Cluster, days: u32, now: Timestamp) -> Result<Answer> {
     let (deployments, unknown) = deployments(cluster).await?;
     let (past, note) = past(cluster, &pools, now).await;
     let ahead = Duration::from_secs(u64::from(days) * DAY_S);
-    let outlooks: Vec<Outlook> =
-        pools.iter().zip(past).map(|(pool, used)| Outlook::of(pool, used, ahead)).collect();
+    let outlooks: Vec<PoolForecast> =
+        pools.iter().zip(past).map(|(pool, used)| PoolForecast::of(pool, used, ahead)).collect();
     let mut keepers = deployments;
     for config in cluster.pools() {
         let names = pools.iter().filter(|pool| pool.name == config.name).flat_map(|pool| &pool.names);
@@ -195,7 +195,7 @@ fn owner(pools: &[Pool], node: &str) -> Option<usize> {
 }
 
 /// The capacity forecast for one pool.
-struct Outlook<'a> {
+struct PoolForecast<'a> {
     pool: &'a Pool,
     /// The growth of requested cpu and requested memory.
     growth: [Option<Growth>; 2],
@@ -204,13 +204,13 @@ struct Outlook<'a> {
     misfits: u32,
 }
 
-impl<'a> Outlook<'a> {
-    fn of(pool: &'a Pool, used: [Vec<f64>; 2], ahead: Duration) -> Outlook<'a> {
+impl<'a> PoolForecast<'a> {
+    fn of(pool: &'a Pool, used: [Vec<f64>; 2], ahead: Duration) -> PoolForecast<'a> {
         let growth = used.map(|used| Growth::of(&used, STEP));
         let factor = growth.iter().flatten().map(|growth| growth.factor(ahead)).fold(1.0, f64::max);
         let count = |packed: &Packing| with_headroom(packed.nodes.len() as u32, pool.zones);
         let (now, then) = (pack(&pool.shape, &pool.groups), pack(&pool.shape, &grown(&pool.groups, factor)));
-        Outlook { pool, growth, needed: (count(&now), count(&then)), misfits: now.misfits }
+        PoolForecast { pool, growth, needed: (count(&now), count(&then)), misfits: now.misfits }
     }
 
     /// Returns the resource that runs out first, and the number of days until then.
@@ -253,7 +253,7 @@ impl<'a> Outlook<'a> {
 fn to_answer(
     cluster: &str,
     days: u32,
-    outlooks: &[Outlook<'_>],
+    outlooks: &[PoolForecast<'_>],
     keepers: &BTreeMap<String, String>,
     note: Option<String>,
 ) -> Answer {
@@ -308,7 +308,8 @@ fn to_answer(
     if text.is_empty() {
         text.push(format!("Every pool has enough nodes for {days} days, headroom included."));
     }
-    let shown = |outlook: &Outlook<'_>| Some((format!("growth of {}", outlook.pool.name), outlook.grows()?));
+    let shown =
+        |outlook: &PoolForecast<'_>| Some((format!("growth of {}", outlook.pool.name), outlook.grows()?));
     let mut fields: Vec<(String, String)> = outlooks.iter().filter_map(shown).collect();
     if let Some(note) = note {
         fields.push(("growth".into(), format!("unknown: {note}")));
@@ -350,7 +351,7 @@ mod tests {
         // The requests grew by half a core per day for four weeks. Now they are 12 of 24 cores.
         let used: Vec<f64> =
             (0..28 * 24).map(|hour| 12.0 - 0.5 * f64::from(28 * 24 - 1 - hour) / 24.0).collect();
-        let outlook = Outlook::of(&pools[0], [used, Vec::new()], Duration::from_secs(30 * DAY_S));
+        let outlook = PoolForecast::of(&pools[0], [used, Vec::new()], Duration::from_secs(30 * DAY_S));
         // The pods of this test need three nodes.
         // With six nodes, three remain after the loss of a zone (two nodes) and one more node.
         assert_eq!(outlook.needed.0, 6, "3 nodes hold them; 6 - 2 - 1 are left");
@@ -385,7 +386,7 @@ mod tests {
             [pod("n1", "1", "ReplicaSet"), pod("n1", "500m", "DaemonSet"), pod("n2", "500m", "DaemonSet")];
         let pools = pools(&nodes, &pods);
         assert_eq!(pools[0].shape.free.cpu, 3.5, "DaemonSets reduce the free capacity");
-        let outlook = Outlook::of(&pools[0], [Vec::new(), Vec::new()], Duration::from_secs(DAY_S));
+        let outlook = PoolForecast::of(&pools[0], [Vec::new(), Vec::new()], Duration::from_secs(DAY_S));
         assert_eq!((outlook.needed, outlook.runs_out().as_str()), ((2, 2), "unknown"));
         let answer = to_answer("prod-eu", 30, &[outlook], &BTreeMap::new(), Some("no Prometheus".into()));
         assert!(answer.text.unwrap().starts_with("Every pool has enough nodes"));

@@ -23,7 +23,7 @@ const GIB: f64 = (1_u64 << 30) as f64;
 pub struct NodesList;
 
 /// A text property of nodes. Its filter accepts several values, with `*` as a wildcard.
-struct Words {
+struct TextProperty {
     name: &'static str,
     help: &'static str,
     of: fn(&Node) -> &str,
@@ -37,11 +37,11 @@ struct Number {
     of: fn(&Node) -> f64,
 }
 
-const WORDS: [Words; 4] = [
-    Words { name: "pool", help: "Only in these pools: web,gpu-*", of: |node| &node.pool },
-    Words { name: "zone", help: "Only in these zones: eu-1a,eu-1b", of: |node| &node.zone },
-    Words { name: "disk", help: "Only with this type of disk: ssd", of: |node| &node.disk },
-    Words { name: "kernel", help: "Only with this kernel: 5.*", of: |node| &node.kernel },
+const WORDS: [TextProperty; 4] = [
+    TextProperty { name: "pool", help: "Only in these pools: web,gpu-*", of: |node| &node.pool },
+    TextProperty { name: "zone", help: "Only in these zones: eu-1a,eu-1b", of: |node| &node.zone },
+    TextProperty { name: "disk", help: "Only with this type of disk: ssd", of: |node| &node.disk },
+    TextProperty { name: "kernel", help: "Only with this kernel: 5.*", of: |node| &node.kernel },
 ];
 
 const NUMBERS: [Number; 4] = [
@@ -128,7 +128,7 @@ impl Query for NodesList {
 /// Checks the filters that need only the Node object.
 fn is_wanted(node: &Node, matches: &ArgMatches) -> bool {
     let given = |name: &str| matches.get_one::<String>(name);
-    let is_called = |one: &Words| {
+    let is_called = |one: &TextProperty| {
         given(one.name).is_none_or(|names| names.split(',').any(|name| fits(name.trim(), (one.of)(node))))
     };
     let has = |name: &str| node.troubles.iter().any(|trouble| trouble.eq_ignore_ascii_case(name));

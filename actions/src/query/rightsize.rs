@@ -46,7 +46,7 @@ impl Query for Rightsize {
 }
 
 /// The current request and limit of a container for one resource, and the recommendation.
-struct Row {
+struct ResourceRow {
     container: String,
     resource: Resource,
     now: (Option<f64>, Option<f64>),
@@ -113,7 +113,7 @@ fn row(
     used: &[(String, u64, f64)],
     pods: &[Value],
     now: Timestamp,
-) -> Row {
+) -> ResourceRow {
     let own = container["name"].as_str().unwrap_or_default();
     let amount = |what: &str| {
         let text = container["resources"][what][name(resource)].as_str()?;
@@ -131,7 +131,7 @@ fn row(
     }
     let least = LEAST.iter().find(|(known, _)| *known == resource).map_or(0.0, |(_, least)| *least);
     let advice = advise(&seen, stands, least);
-    Row { container: own.to_string(), resource, now: stands, samples: seen.samples(), advice }
+    ResourceRow { container: own.to_string(), resource, now: stands, samples: seen.samples(), advice }
 }
 
 /// Returns how long ago the containers of this name were killed for lack of memory.
@@ -152,7 +152,7 @@ fn to_answer(
     place: &str,
     cluster: &str,
     replicas: u64,
-    rows: &[Row],
+    rows: &[ResourceRow],
     warnings: &[String],
 ) -> Answer {
     let say = |resource: Resource, value: Option<f64>| {
@@ -215,7 +215,7 @@ fn to_answer(
 }
 
 /// Returns a command for each container whose request differs by 10 % or more, with a label.
-fn commands(target: &ObjectRef, cluster: &str, rows: &[Row]) -> Vec<(String, String)> {
+fn commands(target: &ObjectRef, cluster: &str, rows: &[ResourceRow]) -> Vec<(String, String)> {
     let kind = crate::cluster::by_word(&target.kind).and_then(|kind| kind.short.first().copied());
     let kind = kind.map_or_else(|| target.kind.to_lowercase(), str::to_string);
     rows.chunk_by(|a, b| a.container == b.container)

@@ -1,6 +1,6 @@
 //! Finds the pods that the steps of a runbook affect.
 
-use super::change::Change;
+use super::change::FieldChange;
 use super::plan::Planner;
 use crate::catalogue::PlanError;
 use crate::cluster::ClusterError;
@@ -17,7 +17,7 @@ impl Planner<'_> {
         &mut self,
         object: &ObjectRef,
         seen: &Value,
-        changes: &[Change],
+        changes: &[FieldChange],
     ) -> Result<(), PlanError> {
         if object.kind == "Pod" {
             return self.count_all(object, seen).await;

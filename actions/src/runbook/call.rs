@@ -1,10 +1,10 @@
 //! Plans the runbook steps that have the form of calls.
 //! The calls are `create`, `delete`, `exec`, `http`, `script`, `notify`, and all catalogue actions.
 
-use super::plan::{Draft, Planner, present};
-use super::planned::{Planned, Undo};
+use super::plan::{ExpectedObject, Planner, present};
+use super::planned::{PlannedStep, Undo};
 use super::scope::Bound;
-use super::secret::Known;
+use super::secret::MaskedValue;
 use crate::catalogue::{Kind, PlanContext, PlanError, Result};
 use crate::cluster::ClusterError;
 use crate::objects::{diff_new, to_approve};
@@ -27,7 +27,7 @@ impl Planner<'_> {
         name: &str,
         arguments: &[Argument],
         binds: Option<&str>,
-    ) -> Result<Vec<Planned>> {
+    ) -> Result<Vec<PlannedStep>> {
         match (name, arguments) {
             ("create", [(None, Formula::Value(Value::String(kind))), (None, body)]) => {
                 self.create(kind, body, binds).await.map(|one| vec![one])
@@ -39,7 +39,7 @@ impl Planner<'_> {
                     return invalid(format!("{} {} does not exist", object.kind, object.name));
                 }
                 self.count_all(&object, &seen).await?;
-                Ok(vec![Planned::new(Step::Delete { object, grace_period_seconds: None })])
+                Ok(vec![PlannedStep::new(Step::Delete { object, grace_period_seconds: None })])
             }
             ("exec", [(None, pod), (None, command), rest @ ..]) => {
                 let container = match rest {
@@ -60,14 +60,14 @@ impl Planner<'_> {
                     host::check(self.scope.context.cluster, &object.name, &command)
                         .map_err(PlanError::Invalid)?;
                     let step = Step::OnHost { node: object, command, at_once: 1 };
-                    return Ok(vec![Planned { diff, ..Planned::new(step) }]);
+                    return Ok(vec![PlannedStep { diff, ..PlannedStep::new(step) }]);
                 }
                 let first = value["spec"]["containers"][0]["name"].as_str().map(str::to_string);
                 let Some(container) = container.or(first).filter(|_| object.kind == "Pod") else {
                     return invalid(format!("{pod} is not a running pod"));
                 };
                 self.count_all(&object, &value).await?;
-                Ok(vec![Planned { diff, ..Planned::new(Step::Exec { object, container, command }) }])
+                Ok(vec![PlannedStep { diff, ..PlannedStep::new(Step::Exec { object, container, command }) }])
             }
             (
                 "http",
@@ -82,7 +82,7 @@ impl Planner<'_> {
                 let shown = self.scope.fold_to_show(text).await?;
                 let text = present(shown, text)?;
                 let diff = format!("+{}\n", to_approve(&readable(&text)));
-                Ok(vec![Planned { diff, ..Planned::new(Step::Notify { room: room.clone(), text }) }])
+                Ok(vec![PlannedStep { diff, ..PlannedStep::new(Step::Notify { room: room.clone(), text }) }])
             }
             ("create" | "delete" | "exec" | "http" | "script" | "notify", _) => {
                 invalid(format!("{name}(…) has the wrong arguments"))
@@ -93,7 +93,7 @@ impl Planner<'_> {
     }
 
     /// Plans a script step: `script(["convert", "--to", "json"]) as list`.
-    async fn script(&mut self, command: &Formula, binds: Option<&str>) -> Result<Planned> {
+    async fn script(&mut self, command: &Formula, binds: Option<&str>) -> Result<PlannedStep> {
         let command = self.scope.open(command).await?;
         let diff = format!("+{}\n", to_approve(&command));
         let command: Vec<String> = serde_json::from_value(command).unwrap_or_default();
@@ -101,7 +101,7 @@ impl Planner<'_> {
             return invalid("the command of script(…) must be a list of texts");
         }
         let answer = binds.map(|name| self.new_answer(name));
-        Ok(Planned { diff, ..Planned::new(Step::Script { command, answer }) })
+        Ok(PlannedStep { diff, ..PlannedStep::new(Step::Script { command, answer }) })
     }
 
     /// Plans an HTTP call: `http("PUT", "es/_cluster/settings", { … }, undo: { … }) as answer`.
@@ -111,7 +111,7 @@ impl Planner<'_> {
         template: &str,
         rest: &[Argument],
         binds: Option<&str>,
-    ) -> Result<Planned> {
+    ) -> Result<PlannedStep> {
         let (body, undo) = match rest {
             [] => (None, None),
             [(None, body)] => (Some(body), None),
@@ -145,7 +145,7 @@ impl Planner<'_> {
         if !body.is_null() {
             diff.push_str(&format!("+{}\n", to_approve(&readable(&body))));
         }
-        Ok(Planned { diff, undo, ..Planned::new(call(body, answer)) })
+        Ok(PlannedStep { diff, undo, ..PlannedStep::new(call(body, answer)) })
     }
 
     /// Binds a name to the result of a step. Returns a unique key for the result.
@@ -159,7 +159,7 @@ impl Planner<'_> {
         unique
     }
 
-    async fn create(&mut self, kind: &str, body: &Formula, binds: Option<&str>) -> Result<Planned> {
+    async fn create(&mut self, kind: &str, body: &Formula, binds: Option<&str>) -> Result<PlannedStep> {
         let mut body = self.body(body).await?;
         let is_known = |value: &Value| {
             value.is_null() || value.as_object().is_some_and(|fields| !fields.contains_key("$"))
@@ -190,10 +190,10 @@ impl Planner<'_> {
             let known = json!({"metadata": {"name": object.name, "namespace": object.namespace}});
             self.scope.bind(name, Bound::Object(known, object.clone()));
         }
-        Ok(Planned {
+        Ok(PlannedStep {
             diff: changed(&diff_new(&readable(&body))),
             undo: Undo::Steps(vec![Step::Delete { object: object.clone(), grace_period_seconds: None }]),
-            ..Planned::new(Step::Create { object, body })
+            ..PlannedStep::new(Step::Create { object, body })
         })
     }
 
@@ -210,7 +210,7 @@ impl Planner<'_> {
     }
 
     fn draft_new(&mut self, object: &ObjectRef, body: &Value) -> Result<()> {
-        let draft = Draft { now: body.clone(), is_new: true, changes: Vec::new() };
+        let draft = ExpectedObject { now: body.clone(), is_new: true, changes: Vec::new() };
         match self.drafts.insert(object.clone(), draft) {
             None => Ok(()),
             Some(_) => invalid(format!("{} {} would be created twice", object.kind, object.name)),
@@ -219,14 +219,14 @@ impl Planner<'_> {
 
     /// Plans an action of the catalogue as part of the runbook.
     /// Copies the steps of the action's plan, and adds a wait for its verification.
-    async fn action(&mut self, name: &str, target: &Formula, given: &[Argument]) -> Result<Vec<Planned>> {
+    async fn action(&mut self, name: &str, target: &Formula, given: &[Argument]) -> Result<Vec<PlannedStep>> {
         let called = name.replace('_', "-");
         let Some(action) = catalogue::built_in().iter().find(|action| action.name() == called) else {
             return invalid(format!("there is no action {name}(…)"));
         };
         let (target, namespace) = match self.scope.bound(target).await? {
             Bound::Object(_, object) => (format!("{}/{}", object.kind, object.name), object.namespace),
-            Bound::Value(Known { value: Value::String(target), .. }) => {
+            Bound::Value(MaskedValue { value: Value::String(target), .. }) => {
                 (target, self.scope.context.target.namespace.clone())
             }
             _ => return invalid(format!("{name}(…): {target} is not a target")),
@@ -283,14 +283,14 @@ impl Planner<'_> {
             all.extend(new);
         }
         self.blast.with_person = self.blast.with_person.take().or(plan.blast.with_person);
-        let mut planned: Vec<Planned> = plan.steps.into_iter().map(Planned::new).collect();
+        let mut planned: Vec<PlannedStep> = plan.steps.into_iter().map(PlannedStep::new).collect();
         if let Some(first) = planned.first_mut() {
             first.diff = changed(&plan.diff);
             first.undo = Undo::Steps(plan.undo);
         }
         if !plan.verify.conditions.is_empty() {
             let (conditions, within_s) = (plan.verify.conditions, plan.verify.within_s);
-            planned.push(Planned::new(Step::Wait { conditions, within_s }));
+            planned.push(PlannedStep::new(Step::Wait { conditions, within_s }));
             self.can_try = false;
         }
         Ok(planned)

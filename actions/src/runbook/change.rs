@@ -6,8 +6,8 @@ use serde_json::{Map, Value, json};
 
 /// A change of one field of an object. The new value may contain placeholders.
 #[derive(Clone, Debug)]
-pub struct Change {
-    way: Vec<Part>,
+pub struct FieldChange {
+    way: Vec<PathSegment>,
     /// How many parts of the field's path existed before the change.
     there: usize,
     /// The old value. `None` if the field did not exist.
@@ -18,7 +18,7 @@ pub struct Change {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum Part {
+enum PathSegment {
     Field(String),
     /// The index of a list item, and the field that identifies it: `("name", "hot")`.
     Item(usize, Option<(&'static str, String)>),
@@ -26,17 +26,17 @@ enum Part {
 
 /// The API endpoint that accepts a change: the object itself or a subresource.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum PatchEndpoint {
     Object,
     Status,
     /// The subresource `resize`, which changes the resources of a running pod.
     Resize,
 }
 
-impl Change {
+impl FieldChange {
     /// Follows the path `keys` into `object` and sets the field.
     /// If the path does not fit the object, the error names the wrong key.
-    pub fn apply(object: &mut Value, keys: &[Value], new: Value) -> Result<Change, String> {
+    pub fn apply(object: &mut Value, keys: &[Value], new: Value) -> Result<FieldChange, String> {
         let (mut way, mut there) = (Vec::new(), 0);
         let mut at = Some(&*object);
         for key in keys {
@@ -50,7 +50,7 @@ impl Change {
                 }
                 (Some(Value::Array(items)), key) => item(items, key)?,
                 (None | Some(Value::Null | Value::Object(_)), Value::String(name)) => {
-                    Part::Field(name.clone())
+                    PathSegment::Field(name.clone())
                 }
                 (_, key) => return Err(format!("there is no field {key}")),
             };
@@ -60,34 +60,35 @@ impl Change {
         }
         let old = at.cloned();
         *slot(object, &way) = new.clone();
-        Ok(Change { way, there, old, new, is_ours: false })
+        Ok(FieldChange { way, there, old, new, is_ours: false })
     }
 
     /// Merges a later change of the same field into this change.
-    pub fn followed_by(&mut self, later: &Change) {
+    pub fn followed_by(&mut self, later: &FieldChange) {
         self.new = later.new.clone();
     }
 
-    fn place(&self, object: &ObjectRef) -> Place {
-        let is_field = |part: &Part, wanted: &str| matches!(part, Part::Field(name) if name == wanted);
+    fn place(&self, object: &ObjectRef) -> PatchEndpoint {
+        let is_field =
+            |part: &PathSegment, wanted: &str| matches!(part, PathSegment::Field(name) if name == wanted);
         if is_field(&self.way[0], "status") {
-            Place::Status
+            PatchEndpoint::Status
         } else if object.kind == "Pod" && self.way.iter().any(|part| is_field(part, "resources")) {
-            Place::Resize
+            PatchEndpoint::Resize
         } else {
-            Place::Object
+            PatchEndpoint::Object
         }
     }
 
     fn is_in_list(&self) -> bool {
-        self.way.iter().any(|part| matches!(part, Part::Item(..)))
+        self.way.iter().any(|part| matches!(part, PathSegment::Item(..)))
     }
 
     pub fn numbers(&self) -> Option<(i64, i64)> {
         Some((self.old.as_ref()?.as_i64()?, self.new.as_i64()?))
     }
 
-    pub fn is_same_field(&self, other: &Change) -> bool {
+    pub fn is_same_field(&self, other: &FieldChange) -> bool {
         self.way == other.way
     }
 
@@ -97,10 +98,10 @@ impl Change {
 
     /// Returns the field's path, such as `spec.replicas`, and its old value.
     pub fn prior(&self) -> (String, Value) {
-        let part = |part: &Part| match part {
-            Part::Field(name) => name.clone(),
-            Part::Item(_, Some((_, name))) => name.clone(),
-            Part::Item(index, None) => index.to_string(),
+        let part = |part: &PathSegment| match part {
+            PathSegment::Field(name) => name.clone(),
+            PathSegment::Item(_, Some((_, name))) => name.clone(),
+            PathSegment::Item(index, None) => index.to_string(),
         };
         let way: Vec<String> = self.way.iter().map(part).collect();
         (way.join("."), self.old.clone().unwrap_or_default())
@@ -130,8 +131,8 @@ impl Change {
         for part in way {
             pointer.push('/');
             match part {
-                Part::Field(name) => pointer.push_str(&name.replace('~', "~0").replace('/', "~1")),
-                Part::Item(index, identity) => {
+                PathSegment::Field(name) => pointer.push_str(&name.replace('~', "~0").replace('/', "~1")),
+                PathSegment::Item(index, identity) => {
                     pointer.push_str(&index.to_string());
                     if let Some((field, name)) = identity {
                         let path = format!("{pointer}/{field}");
@@ -169,8 +170,8 @@ impl Change {
         let mut at = patch;
         for part in &self.way {
             at = match part {
-                Part::Field(name) => &mut at[name.as_str()],
-                Part::Item(_, identity) => {
+                PathSegment::Field(name) => &mut at[name.as_str()],
+                PathSegment::Item(_, identity) => {
                     let (field, name) =
                         identity.as_ref().map_or(("name", ""), |(field, name)| (*field, name.as_str()));
                     if !at.is_array() {
@@ -192,17 +193,17 @@ impl Change {
 
 /// Returns the steps that make the changes of one object, or that undo them if `back` is true.
 /// The object itself and each subresource need a separate step.
-pub fn steps(object: &ObjectRef, changes: &[&Change], back: bool) -> Result<Vec<Step>, String> {
+pub fn steps(object: &ObjectRef, changes: &[&FieldChange], back: bool) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
-    for place in [Place::Object, Place::Status, Place::Resize] {
-        let here: Vec<&Change> =
+    for place in [PatchEndpoint::Object, PatchEndpoint::Status, PatchEndpoint::Resize] {
+        let here: Vec<&FieldChange> =
             changes.iter().copied().filter(|change| change.place(object) == place).collect();
         if here.is_empty() {
             continue;
         }
         let (object, is_in_list) = (object.clone(), here.iter().any(|change| change.is_in_list()));
         // Use a JSON patch for lists, because a merge patch would replace the whole list.
-        if place == Place::Object && is_in_list {
+        if place == PatchEndpoint::Object && is_in_list {
             let mut operations = Vec::new();
             here.iter().for_each(|change| change.operations(back, &mut operations));
             steps.push(Step::Patch { object, kind: PatchKind::Json, body: operations.into() });
@@ -211,14 +212,14 @@ pub fn steps(object: &ObjectRef, changes: &[&Change], back: bool) -> Result<Vec<
         let mut body = Value::Object(Map::new());
         here.iter().for_each(|change| change.merge(back, &mut body));
         steps.push(match place {
-            Place::Object => Step::Patch { object, kind: PatchKind::Merge, body },
-            Place::Status if is_in_list => {
+            PatchEndpoint::Object => Step::Patch { object, kind: PatchKind::Merge, body },
+            PatchEndpoint::Status if is_in_list => {
                 return Err(format!("{} {}: lists in the status cannot be set", object.kind, object.name));
             }
-            Place::Status => {
+            PatchEndpoint::Status => {
                 Step::Subresource { object, name: "status".into(), kind: PatchKind::Merge, body }
             }
-            Place::Resize => {
+            PatchEndpoint::Resize => {
                 Step::Subresource { object, name: "resize".into(), kind: PatchKind::Strategic, body }
             }
         });
@@ -226,20 +227,20 @@ pub fn steps(object: &ObjectRef, changes: &[&Change], back: bool) -> Result<Vec<
     Ok(steps)
 }
 
-impl Part {
+impl PathSegment {
     fn of<'v>(&self, value: &'v Value) -> Option<&'v Value> {
         match self {
-            Part::Field(name) => value.get(name),
-            Part::Item(index, _) => value.get(index),
+            PathSegment::Field(name) => value.get(name),
+            PathSegment::Item(index, _) => value.get(index),
         }
     }
 }
 
-fn item(items: &[Value], key: &Value) -> Result<Part, String> {
+fn item(items: &[Value], key: &Value) -> Result<PathSegment, String> {
     if let Some(name) = key.as_str() {
         for field in ["name", "type"] {
             if let Some(index) = items.iter().position(|item| item[field] == *name) {
-                return Ok(Part::Item(index, Some((field, name.to_string()))));
+                return Ok(PathSegment::Item(index, Some((field, name.to_string()))));
             }
         }
     }
@@ -248,14 +249,14 @@ fn item(items: &[Value], key: &Value) -> Result<Part, String> {
     let index = index.ok_or_else(|| format!("the list has no item {key}"))?;
     let identity =
         ["name", "type"].into_iter().find_map(|field| Some((field, items[index][field].as_str()?)));
-    Ok(Part::Item(index, identity.map(|(field, name)| (field, name.to_string()))))
+    Ok(PathSegment::Item(index, identity.map(|(field, name)| (field, name.to_string()))))
 }
 
 /// Returns the field at this path. Creates missing parent objects.
-fn slot<'v>(object: &'v mut Value, way: &[Part]) -> &'v mut Value {
+fn slot<'v>(object: &'v mut Value, way: &[PathSegment]) -> &'v mut Value {
     way.iter().fold(object, |at, part| match part {
-        Part::Field(name) => &mut at[name.as_str()],
-        Part::Item(index, _) => &mut at[*index],
+        PathSegment::Field(name) => &mut at[name.as_str()],
+        PathSegment::Item(index, _) => &mut at[*index],
     })
 }
 

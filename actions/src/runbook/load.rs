@@ -10,13 +10,13 @@ use ledger::Plan;
 use serde_json::Value;
 use std::sync::{Mutex, PoisonError};
 
-struct Loaded {
+struct RunbookAction {
     runbook: Runbook,
     definition: &'static Definition,
 }
 
 /// All runbooks that this process has loaded.
-static KNOWN: Mutex<Vec<&'static Loaded>> = Mutex::new(Vec::new());
+static KNOWN: Mutex<Vec<&'static RunbookAction>> = Mutex::new(Vec::new());
 
 impl Runbook {
     /// Returns the runbook as an action, and keeps it in memory until the process ends.
@@ -28,7 +28,7 @@ impl Runbook {
             return *same;
         }
         let definition = keep(self.definition());
-        let loaded: &'static Loaded = keep(Loaded { runbook: self, definition });
+        let loaded: &'static RunbookAction = keep(RunbookAction { runbook: self, definition });
         known.push(loaded);
         loaded
     }
@@ -63,7 +63,7 @@ fn declared(right: Right) -> (&'static [Verb], &'static [Resource]) {
     (keep([right.verb]), keep([right.resource]))
 }
 
-impl Action for Loaded {
+impl Action for RunbookAction {
     fn definition(&self) -> &'static Definition {
         self.definition
     }

@@ -1,11 +1,11 @@
 //! Plans a runbook: reads the target, evaluates formulas, and converts statements to steps.
 //! Planning changes nothing in the cluster.
 
-use super::change::Change;
+use super::change::FieldChange;
 use super::impact::Impact;
-use super::planned::{Planned, Undo, assemble};
+use super::planned::{PlannedStep, Undo, assemble};
 use super::scope::{Bound, Scope, reference_of};
-use super::secret::Known;
+use super::secret::MaskedValue;
 use super::{Precondition, Runbook, Statement, change};
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, chosen, counted};
 use crate::cluster::{ClusterError, Verb};
@@ -26,19 +26,19 @@ const PATIENCE_S: u32 = 300;
 
 /// The expected state of an object after the steps that are already planned.
 #[derive(Clone)]
-pub struct Draft {
+pub struct ExpectedObject {
     /// The expected object. Values that are not known yet are placeholders.
     pub now: Value,
     /// True if the run itself creates the object.
     pub is_new: bool,
-    pub changes: Vec<Change>,
+    pub changes: Vec<FieldChange>,
 }
 
 pub struct Planner<'a> {
     pub runbook: &'a Runbook,
     pub scope: Scope<'a>,
     /// The expected objects. The keys contain no uid.
-    pub drafts: BTreeMap<ObjectRef, Draft>,
+    pub drafts: BTreeMap<ObjectRef, ExpectedObject>,
     /// True if the API server can test the next change with a dry run.
     /// After a wait, the state of the cluster is unknown.
     /// In a `for each`, only the changes of the first item are tested.
@@ -70,7 +70,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
     }
     if let Some(time) = &runbook.lasts {
         let condition = Condition::Live { until: None, fails: None, show: None };
-        planned.push(Planned::new(wait(condition, planner.seconds(time).await?)));
+        planned.push(PlannedStep::new(wait(condition, planner.seconds(time).await?)));
     }
     let undo = match (&runbook.lasts, runbook.undo_on_failure) {
         (Some(_), _) => UndoWhen::Always,
@@ -135,7 +135,7 @@ impl Planner<'_> {
                 }
                 _ => given.clone(),
             };
-            self.scope.bind(&declared.name, Bound::Value(Known::open(value)));
+            self.scope.bind(&declared.name, Bound::Value(MaskedValue::open(value)));
         }
     }
 
@@ -183,7 +183,7 @@ impl Planner<'_> {
         value.as_bool().ok_or_else(|| PlanError::Invalid(format!("{formula} is neither true nor false")))
     }
 
-    fn walk<'s>(&'s mut self, statements: &'s [Statement]) -> BoxFuture<'s, Result<Vec<Planned>>> {
+    fn walk<'s>(&'s mut self, statements: &'s [Statement]) -> BoxFuture<'s, Result<Vec<PlannedStep>>> {
         Box::pin(async move {
             let mut planned = Vec::new();
             for statement in statements {
@@ -200,7 +200,7 @@ impl Planner<'_> {
                             None => None,
                         };
                         let condition = Condition::Live { until, fails, show };
-                        planned.push(Planned::new(wait(condition, self.seconds(time).await?)));
+                        planned.push(PlannedStep::new(wait(condition, self.seconds(time).await?)));
                         self.can_try = false;
                     }
                     Statement::Approve { groups, within, show } => {
@@ -213,10 +213,10 @@ impl Planner<'_> {
                         };
                         let within_s = self.seconds(within).await?;
                         let groups = groups.clone();
-                        planned.push(Planned::new(Step::Approve { groups, show, within_s }));
+                        planned.push(PlannedStep::new(Step::Approve { groups, show, within_s }));
                         self.can_try = false;
                     }
-                    Statement::NoUndo => planned.push(Planned::new(Step::NoUndo)),
+                    Statement::NoUndo => planned.push(PlannedStep::new(Step::NoUndo)),
                     Statement::If(condition, steps) => {
                         if self.is_true(condition).await? {
                             planned.extend(self.walk(steps).await?);
@@ -242,7 +242,7 @@ impl Planner<'_> {
     }
 
     /// Plans the cleanup steps for a run that ends early. Later steps ignore their changes.
-    async fn on_stop(&mut self, when: &Option<Formula>, steps: &[Statement]) -> Result<Option<Planned>> {
+    async fn on_stop(&mut self, when: &Option<Formula>, steps: &[Statement]) -> Result<Option<PlannedStep>> {
         let when = self.fold(when).await?;
         let drafts = self.drafts.clone();
         let can_try = std::mem::replace(&mut self.can_try, false);
@@ -252,7 +252,7 @@ impl Planner<'_> {
         let steps: Vec<Step> = planned.into_iter().map(|one| one.step).collect();
         self.check_cleanup(&steps).await?;
         let is_empty = steps.is_empty();
-        Ok((!is_empty).then(|| Planned { diff, ..Planned::new(Step::OnStop { when, steps }) }))
+        Ok((!is_empty).then(|| PlannedStep { diff, ..PlannedStep::new(Step::OnStop { when, steps }) }))
     }
 
     /// Fails if the requester lacks a Kubernetes permission for the cleanup steps.
@@ -282,19 +282,19 @@ impl Planner<'_> {
         items: &Formula,
         at_once: u32,
         steps: &[Statement],
-    ) -> Result<Vec<Planned>> {
+    ) -> Result<Vec<PlannedStep>> {
         let items: Vec<(String, Bound)> = match self.scope.bound(items).await? {
             Bound::Objects(all) => {
                 let item =
                     |(value, object): (Value, ObjectRef)| (object.name.clone(), Bound::Object(value, object));
                 all.into_iter().map(item).collect()
             }
-            Bound::Value(Known { value: Value::Array(all), shown }) => {
+            Bound::Value(MaskedValue { value: Value::Array(all), shown }) => {
                 let item = |(index, value): (usize, Value)| {
                     let shown = shown.get(index).cloned().unwrap_or_default();
                     let name = shown.as_str().or(shown["name"].as_str());
                     let label = name.map_or_else(|| shown.to_string(), str::to_string);
-                    (label, Bound::Value(Known { value, shown }))
+                    (label, Bound::Value(MaskedValue { value, shown }))
                 };
                 all.into_iter().enumerate().map(item).collect()
             }
@@ -317,7 +317,7 @@ impl Planner<'_> {
             }
             loop {
                 // Collect the next step of each item.
-                let mut row: Vec<Planned> = Vec::new();
+                let mut row: Vec<PlannedStep> = Vec::new();
                 for one in lists.iter_mut().filter_map(Iterator::next) {
                     let alone = match row.last_mut() {
                         Some(last) => last.join(one),
@@ -335,13 +335,13 @@ impl Planner<'_> {
     }
 
     /// Plans a `set` step: `set(pool.spec.replicas: 5, pool.spec.roles: ["broker"])`.
-    async fn set(&mut self, fields: &[(Formula, Formula)]) -> Result<Vec<Planned>> {
+    async fn set(&mut self, fields: &[(Formula, Formula)]) -> Result<Vec<PlannedStep>> {
         let Some((first, _)) = fields.first() else { return Ok(Vec::new()) };
-        let (value, object) = self.scope.object(way(first).0).await?;
+        let (value, object) = self.scope.object(split_path(first).0).await?;
         let mut wanted = Vec::new();
         for (path, new) in fields {
             let mut keys = Vec::new();
-            for key in way(path).1 {
+            for key in split_path(path).1 {
                 keys.push(self.scope.value(key).await?);
             }
             if keys.is_empty() {
@@ -354,7 +354,7 @@ impl Planner<'_> {
         if value.is_null() && self.can_try && !self.drafts.contains_key(&named) {
             return Err(PlanError::Invalid(format!("{} {} does not exist", object.kind, object.name)));
         }
-        let draft = self.drafts.entry(named).or_insert_with(|| Draft {
+        let draft = self.drafts.entry(named).or_insert_with(|| ExpectedObject {
             now: value,
             is_new: false,
             changes: Vec::new(),
@@ -362,11 +362,11 @@ impl Planner<'_> {
         let can_try = self.can_try && draft.changes.is_empty() && !draft.is_new;
         let mut changes = Vec::new();
         for (path, keys, new) in wanted {
-            let change = Change::apply(&mut draft.now, &keys, new);
+            let change = FieldChange::apply(&mut draft.now, &keys, new);
             let mut change = change.map_err(|why| PlanError::Invalid(format!("{path}: {why}")))?;
             change.is_ours = draft.is_new || draft.changes.iter().any(|known| known.is_same_field(&change));
             if !change.is_ours && change.old.as_ref().is_some_and(has_placeholder) {
-                return Err(PlanError::Invalid(format!("{path}: {MARKED}")));
+                return Err(PlanError::Invalid(format!("{path}: {RESERVED_KEY_ERROR}")));
             }
             draft.changes.push(change.clone());
             changes.push(change);
@@ -385,10 +385,10 @@ impl Planner<'_> {
                 self.scope.context.cluster.patch(object, *kind, body, true).await?;
             }
         }
-        let mut planned: Vec<Planned> = steps.into_iter().map(Planned::new).collect();
+        let mut planned: Vec<PlannedStep> = steps.into_iter().map(PlannedStep::new).collect();
         // Show the diff only at the first step. The other steps change the object's subresources.
-        planned[0].diff = changes.iter().flat_map(Change::diff).collect();
-        planned.iter_mut().for_each(|one| one.acts = changes.iter().any(Change::changes_something));
+        planned[0].diff = changes.iter().flat_map(FieldChange::diff).collect();
+        planned.iter_mut().for_each(|one| one.acts = changes.iter().any(FieldChange::changes_something));
         if !is_new {
             planned[0].undo = Undo::Fields(object, changes);
         }
@@ -420,7 +420,7 @@ fn wait(condition: Condition, within_s: u32) -> Step {
 }
 
 /// Splits a path such as `pool.spec.replicas` into the variable `pool` and its keys.
-fn way(path: &Formula) -> (&Formula, Vec<&Formula>) {
+fn split_path(path: &Formula) -> (&Formula, Vec<&Formula>) {
     let (mut at, mut keys) = (path, Vec::new());
     while let Formula::Field(from, key) = at {
         keys.push(&**key);
@@ -430,7 +430,7 @@ fn way(path: &Formula) -> (&Formula, Vec<&Formula>) {
     (at, keys)
 }
 
-const MARKED: &str = "a value contains the key '$', which runbooks cannot write";
+const RESERVED_KEY_ERROR: &str = "a value contains the key '$', which runbooks cannot write";
 
 /// Converts an evaluated formula to a value for a step. Fails if the value is missing.
 /// Only a literal `null` may become null, because null in a patch deletes the field.
@@ -445,12 +445,14 @@ pub fn present(folded: Formula, formula: &Formula) -> Result<Value> {
 /// Fails on data with the key `$`, so that no object in the cluster can inject a formula.
 fn body(formula: Formula) -> Result<Value, String> {
     match formula {
-        Formula::Value(value) | Formula::Secret(value) if has_placeholder(&value) => Err(MARKED.into()),
+        Formula::Value(value) | Formula::Secret(value) if has_placeholder(&value) => {
+            Err(RESERVED_KEY_ERROR.into())
+        }
         Formula::Value(value) => Ok(value),
         Formula::List(items) => items.into_iter().map(body).collect(),
         Formula::Object(fields) => {
             let field = |(key, item): (String, Formula)| match key.as_str() {
-                "$" => Err(MARKED.into()),
+                "$" => Err(RESERVED_KEY_ERROR.into()),
                 _ => Ok((key, body(item)?)),
             };
             fields.into_iter().map(field).collect()

@@ -1,7 +1,7 @@
 //! Combines the steps of a runbook into a plan with diff, undo steps, and progress per item.
 
 use super::change;
-use super::change::Change;
+use super::change::FieldChange;
 use crate::objects::duration;
 use crate::words::whole_step;
 use ledger::{Condition, Item, ObjectRef, Step, Target};
@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use std::fmt::Write;
 
 /// A step with its diff and its undo.
-pub struct Planned {
+pub struct PlannedStep {
     pub step: Step,
     /// The removed and added lines that people see.
     pub diff: String,
@@ -25,7 +25,7 @@ pub struct Planned {
 pub enum Undo {
     Nothing,
     /// Restore the old values of an object's fields.
-    Fields(ObjectRef, Vec<Change>),
+    Fields(ObjectRef, Vec<FieldChange>),
     Steps(Vec<Step>),
 }
 
@@ -39,14 +39,20 @@ pub struct Assembled {
     pub facts: Vec<(String, String)>,
 }
 
-impl Planned {
-    pub fn new(step: Step) -> Planned {
-        Planned { acts: step.is_change(), step, diff: String::new(), undo: Undo::Nothing, items: Vec::new() }
+impl PlannedStep {
+    pub fn new(step: Step) -> PlannedStep {
+        PlannedStep {
+            acts: step.is_change(),
+            step,
+            diff: String::new(),
+            undo: Undo::Nothing,
+            items: Vec::new(),
+        }
     }
 
     /// Merges the next step into this one if both are drains, pauses or `no_undo`.
     /// Returns the next step if it cannot be merged.
-    pub fn join(&mut self, next: Planned) -> Option<Planned> {
+    pub fn join(&mut self, next: PlannedStep) -> Option<PlannedStep> {
         match (&mut self.step, &next.step) {
             (Step::Drain { nodes, within_s }, Step::Drain { nodes: more, within_s: longer }) => {
                 nodes.extend(more.iter().cloned());
@@ -69,7 +75,7 @@ fn is_pause(conditions: &[Condition]) -> bool {
     matches!(conditions, [Condition::Live { until: None, fails: None, .. }])
 }
 
-pub fn assemble(planned: Vec<Planned>, target: &Target) -> Result<Assembled, String> {
+pub fn assemble(planned: Vec<PlannedStep>, target: &Target) -> Result<Assembled, String> {
     let undo = undo(&planned)?;
     let (mut diff, mut prior) = (String::new(), Map::new());
     let mut items: Vec<Item> = Vec::new();
@@ -87,7 +93,7 @@ pub fn assemble(planned: Vec<Planned>, target: &Target) -> Result<Assembled, Str
         }
         if let Undo::Fields(object, changes) = &one.undo {
             let fields = prior.entry(format!("{} {}", object.kind, object.name)).or_insert(json!({}));
-            for (field, old) in changes.iter().filter(|change| !change.is_ours).map(Change::prior) {
+            for (field, old) in changes.iter().filter(|change| !change.is_ours).map(FieldChange::prior) {
                 fields[field] = old;
             }
         }
@@ -111,9 +117,9 @@ fn longest(steps: &[Step]) -> i64 {
 
 /// Returns the undo steps, with the last change first.
 /// Each object has one undo step for all its fields. After a `no_undo` step, it gets another one.
-fn undo(planned: &[Planned]) -> Result<Vec<Step>, String> {
+fn undo(planned: &[PlannedStep]) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
-    let segments: Vec<&[Planned]> = planned.split(|one| matches!(one.step, Step::NoUndo)).collect();
+    let segments: Vec<&[PlannedStep]> = planned.split(|one| matches!(one.step, Step::NoUndo)).collect();
     for (index, segment) in segments.into_iter().rev().enumerate() {
         if index > 0 {
             steps.push(Step::NoUndo);

@@ -21,8 +21,8 @@ impl Runbook {
     }
 }
 
-fn needs(runbook: &Runbook) -> Needs {
-    let mut needs = Needs::default();
+fn needs(runbook: &Runbook) -> RunbookRights {
+    let mut needs = RunbookRights::default();
     needs.add(&runbook.kind, &[Get]);
     if runbook.many {
         needs.add(&runbook.kind, &[List]);
@@ -39,14 +39,14 @@ fn needs(runbook: &Runbook) -> Needs {
 }
 
 #[derive(Default)]
-struct Needs {
+struct RunbookRights {
     rights: BTreeSet<Right>,
     kinds_in_use: BTreeSet<String>,
     /// The kinds of the objects that the runbook's variables contain.
     kinds: BTreeMap<String, String>,
 }
 
-impl Needs {
+impl RunbookRights {
     fn add(&mut self, kind: &str, verbs: &[Verb]) {
         self.add_part(kind, "", verbs);
     }

@@ -1,6 +1,6 @@
 //! Stores the variables of a runbook during planning, and evaluates formulas.
 
-use super::secret::{Known, has_text, marked};
+use super::secret::{MaskedValue, has_text, marked};
 use super::template;
 use crate::catalogue::{PlanContext, PlanError, Result};
 use crate::objects::{masked, pods_of, pods_with, text};
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug)]
 pub enum Bound {
-    Value(Known),
+    Value(MaskedValue),
     /// An object of the cluster. Its value is null if the object does not exist.
     /// If the run creates the object, the value contains only its name and namespace.
     Object(Value, ObjectRef),
@@ -53,7 +53,7 @@ impl<'a> Scope<'a> {
     }
 
     /// Evaluates a formula now. Reads the live state if the formula needs it.
-    async fn known(&mut self, formula: &Formula) -> Result<Known> {
+    async fn known(&mut self, formula: &Formula) -> Result<MaskedValue> {
         let resolved = self.resolve(formula).await?;
         let folded = resolved.fold(&|name| self.meaning(name)).map_err(PlanError::Invalid)?;
         let mut reads = BTreeSet::new();
@@ -68,11 +68,11 @@ impl<'a> Scope<'a> {
         }
         let value = folded.value(&live).map_err(PlanError::Invalid)?;
         if !has_text(&value) {
-            return Ok(Known::open(value));
+            return Ok(MaskedValue::open(value));
         }
         let live = live.into_iter().map(|(read, value)| (read, masked(&value))).collect();
         let shown = resolved.fold(&|name| self.shown(name)).and_then(|folded| folded.value(&live));
-        Ok(Known { value, shown: shown.unwrap_or_else(|_| HIDDEN.into()) })
+        Ok(MaskedValue { value, shown: shown.unwrap_or_else(|_| HIDDEN.into()) })
     }
 
     /// Evaluates a formula for a variable. Objects of the cluster keep their reference.

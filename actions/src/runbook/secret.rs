@@ -7,15 +7,15 @@ use serde_json::Value;
 
 /// A value, and the version of it that people may see.
 #[derive(Clone, Debug)]
-pub struct Known {
+pub struct MaskedValue {
     pub value: Value,
     pub shown: Value,
 }
 
-impl Known {
+impl MaskedValue {
     /// Returns a value that contains no secret.
-    pub fn open(value: Value) -> Known {
-        Known { shown: value.clone(), value }
+    pub fn open(value: Value) -> MaskedValue {
+        MaskedValue { shown: value.clone(), value }
     }
 
     /// Returns true if the value contains no secret.
@@ -36,23 +36,23 @@ pub fn has_text(value: &Value) -> bool {
 
 /// Marks the texts in a value that people must not see. A mark for a whole object would not hide
 /// its fields, because objects such as `secretKeyRef` stay visible.
-fn marked_value(known: Known) -> Formula {
+fn marked_value(known: MaskedValue) -> Formula {
     if known.is_open() {
         return Formula::Value(known.value);
     }
-    let Known { value, shown } = known;
+    let MaskedValue { value, shown } = known;
     match value {
         Value::Object(fields) => {
             let field = |(name, value): (String, Value)| {
                 let shown = shown.get(&name).cloned().unwrap_or_default();
-                (name, marked_value(Known { value, shown }))
+                (name, marked_value(MaskedValue { value, shown }))
             };
             Formula::Object(fields.into_iter().map(field).collect())
         }
         Value::Array(items) => {
             let item = |(index, value): (usize, Value)| {
                 let shown = shown.get(index).cloned().unwrap_or_default();
-                marked_value(Known { value, shown })
+                marked_value(MaskedValue { value, shown })
             };
             Formula::List(items.into_iter().enumerate().map(item).collect())
         }
@@ -74,7 +74,7 @@ pub fn marked(formula: Formula, shown: Option<&Formula>) -> Formula {
                 Some(Formula::Value(shown)) => shown.clone(),
                 _ => Value::Null,
             };
-            marked_value(Known { value, shown })
+            marked_value(MaskedValue { value, shown })
         }
         (formula @ (Formula::Secret(_) | Formula::Name(_) | Formula::Read(_)), _) => formula,
         (Formula::Not(inner), Some(Formula::Not(shown))) => Formula::Not(boxed(inner, Some(shown))),

@@ -2,11 +2,11 @@
 //! The stored record of each step decides what happens, so another worker can continue.
 
 use super::attempt::recorded_why;
-use super::effect::Reading;
+use super::effect::ChangeEvidence;
 use super::question::PEOPLE_DECIDE_WITHIN;
 use crate::objects::redact;
-use crate::runner::attempt::{Attempt, Seen, Taken, pace};
-use crate::runner::effect::{Intent, Outcome};
+use crate::runner::attempt::{Attempt, ObjectState, StepResult, pace};
+use crate::runner::effect::{Intent, StepOutcome};
 use crate::runner::hold::{Exit, Result};
 use crate::runner::{effect, messages};
 use jiff::Timestamp;
@@ -62,7 +62,7 @@ impl Attempt<'_> {
                     Err(why) => self.give_up(index, why.clone()).await?,
                 },
             };
-            if taken != Taken::Done
+            if taken != StepResult::Done
                 && let Some(because) = self.not_done(index, taken).await?
             {
                 return Ok(Some(because));
@@ -74,11 +74,11 @@ impl Attempt<'_> {
     /// Decides how the run continues after a step that failed or was cancelled.
     /// Returns a reason if the undo steps must run, and `None` if the next step can run.
     /// The error ends or pauses the run.
-    async fn not_done(&mut self, index: u32, taken: Taken) -> Result<Option<String>> {
+    async fn not_done(&mut self, index: u32, taken: StepResult) -> Result<Option<String>> {
         let plan = self.plan();
         let can_undo = !plan.undoable(&self.records).is_empty();
         let by = match &taken {
-            Taken::Cancelled(by) => Some(by.clone()),
+            StepResult::Cancelled(by) => Some(by.clone()),
             _ => self.hold.cancelled(),
         };
         if let Some(by) = by {
@@ -90,7 +90,10 @@ impl Attempt<'_> {
         if may_fail(&plan.flow, &self.records, index) {
             return Ok(None);
         }
-        let (Taken::Failed(why) | Taken::Unknown(why) | Taken::Moved(why) | Taken::Denied(why)) = &taken
+        let (StepResult::Failed(why)
+        | StepResult::Unknown(why)
+        | StepResult::Moved(why)
+        | StepResult::Denied(why)) = &taken
         else {
             return Ok(None);
         };
@@ -101,7 +104,7 @@ impl Attempt<'_> {
         let until = failed_at.map(|at| at + PEOPLE_DECIDE_WITHIN);
         let asks = match &taken {
             // A denial is final. Otherwise, the requester could ask until somebody approves.
-            Taken::Denied(why) => can_undo.then(|| Asks::Denied { why: redact(why) }),
+            StepResult::Denied(why) => can_undo.then(|| Asks::Denied { why: redact(why) }),
             // If the run has changed nothing yet, a new request is as good as a retry.
             _ => {
                 messages::has_changed(&plan.steps, &self.records).then(|| Asks::Failure { why: redact(why) })
@@ -114,7 +117,7 @@ impl Attempt<'_> {
             return Err(cancelled(self, &by));
         }
         Err(Exit::Ended(match &taken {
-            Taken::Unknown(why) => {
+            StepResult::Unknown(why) => {
                 let key = effect::step_key(self.request(), Phase::Act, index);
                 Ended::Unknown(messages::unknown(plan, Phase::Act, &self.records, index, &key, why))
             }
@@ -125,7 +128,7 @@ impl Attempt<'_> {
     /// Executes a step for the first time, or again because a person chose a retry.
     /// Retries while others change the object at the same time.
     /// Before the first change of the run, each attempt also checks the plan.
-    async fn first(&mut self, index: u32, step: &Step) -> Result<Taken> {
+    async fn first(&mut self, index: u32, step: &Step) -> Result<StepResult> {
         let give_up = Instant::now() + self.patience();
         let is_first = !self.has_tried_a_change(index) && (index == 0 || step.is_change());
         let mut intended = false;
@@ -135,15 +138,15 @@ impl Attempt<'_> {
                 Box::pin(self.before_first(index, step, intended)).await?
             } else {
                 if let Some(by) = self.hold.cancelled() {
-                    return Ok(Taken::Cancelled(by));
+                    return Ok(StepResult::Cancelled(by));
                 }
                 let seen = match self.read(step).await? {
-                    Seen::Object(seen) => Some(seen),
-                    Seen::Missing => None,
-                    Seen::Unreadable(why) => return self.give_up(index, why).await,
+                    ObjectState::Object(seen) => Some(seen),
+                    ObjectState::Missing => None,
+                    ObjectState::Unreadable(why) => return self.give_up(index, why).await,
                 };
                 if let Some(by) = self.hold.cancelled() {
-                    return Ok(Taken::Cancelled(by));
+                    return Ok(StepResult::Cancelled(by));
                 }
                 if let Some(why) = unusable(step, seen.as_ref()) {
                     return self.give_up(index, why).await;
@@ -156,10 +159,10 @@ impl Attempt<'_> {
                 return Box::pin(self.resume(index, step)).await;
             }
             match self.first_try(Phase::Act, index, step, seen.as_ref()).await? {
-                Taken::Moved(_) if is_first || Instant::now() < give_up => {
+                StepResult::Moved(_) if is_first || Instant::now() < give_up => {
                     self.hold.pause(pace.next()).await?;
                 }
-                Taken::Moved(why) => return self.give_up(index, why).await,
+                StepResult::Moved(why) => return self.give_up(index, why).await,
                 taken => return Ok(taken),
             }
         }
@@ -167,23 +170,24 @@ impl Attempt<'_> {
 
     /// Retries a failed step.
     /// If its result was unknown, first checks whether the change has happened.
-    async fn retry(&mut self, index: u32, step: &Step) -> Result<Taken> {
+    async fn retry(&mut self, index: u32, step: &Step) -> Result<StepResult> {
         if let Some(record) = self.record(Phase::Act, index).cloned()
             && record.state == StepState::Unknown
             && let Ok(intent) = serde_json::from_value::<Intent>(record.intent)
             && step.object().is_some()
         {
             let seen = match self.read(step).await? {
-                Seen::Object(seen) => Some(seen),
-                Seen::Missing => None,
-                Seen::Unreadable(why) => {
+                ObjectState::Object(seen) => Some(seen),
+                ObjectState::Missing => None,
+                ObjectState::Unreadable(why) => {
                     self.intend(Phase::Act, index, &intent).await?;
-                    self.finish(Phase::Act, index, StepState::Unknown, &Outcome::because(&why)).await?;
-                    return Ok(Taken::Unknown(why));
+                    self.finish(Phase::Act, index, StepState::Unknown, &StepOutcome::because(&why)).await?;
+                    return Ok(StepResult::Unknown(why));
                 }
             };
             let now = Timestamp::now();
-            if effect::classify(step, &intent, seen.as_ref(), record.intended_at, now) == Reading::Ours {
+            if effect::classify(step, &intent, seen.as_ref(), record.intended_at, now) == ChangeEvidence::Ours
+            {
                 self.intend(Phase::Act, index, &intent).await?;
                 return self.rescue(Phase::Act, index, step).await;
             }
@@ -192,9 +196,9 @@ impl Attempt<'_> {
     }
 
     /// Stores that a step failed before its change was sent.
-    async fn give_up(&mut self, index: u32, why: String) -> Result<Taken> {
+    async fn give_up(&mut self, index: u32, why: String) -> Result<StepResult> {
         self.end_untried(index, StepState::Failed, &why).await?;
-        Ok(Taken::Failed(why))
+        Ok(StepResult::Failed(why))
     }
 }
 
@@ -204,14 +208,14 @@ fn cancelled(attempt: &Attempt<'_>, by: &ledger::Actor) -> Exit {
 }
 
 /// Returns the stored outcome of a step that did not succeed.
-fn recorded(record: Option<&StepRecord>) -> Taken {
+fn recorded(record: Option<&StepRecord>) -> StepResult {
     let why = recorded_why(record);
     let is_denied =
         record.is_some_and(|record| record.outcome.as_ref().is_some_and(|it| it["isDenied"] == true));
     match record.map(|record| record.state) {
-        _ if is_denied => Taken::Denied(why),
-        Some(StepState::Unknown) => Taken::Unknown(why),
-        _ => Taken::Failed(why),
+        _ if is_denied => StepResult::Denied(why),
+        Some(StepState::Unknown) => StepResult::Unknown(why),
+        _ => StepResult::Failed(why),
     }
 }
 

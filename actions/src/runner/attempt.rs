@@ -4,7 +4,7 @@ use super::condition::Verified;
 use super::hold::Hold;
 use super::worker::Runner;
 use crate::cluster::{Cluster, ClusterError};
-use crate::runner::effect::{Intent, Outcome};
+use crate::runner::effect::{Intent, StepOutcome};
 use crate::runner::hold::{Exit, Pace, Result};
 use crate::runner::{effect, messages};
 use crate::{catalogue, identity, trace, watcher};
@@ -45,7 +45,7 @@ pub(super) struct Attempt<'a> {
 
 /// The outcome of a step. All except `Moved` and `Cancelled` are stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Taken {
+pub(super) enum StepResult {
     Done,
     /// The change has not happened and will not happen.
     Failed(String),
@@ -59,19 +59,22 @@ pub(super) enum Taken {
     Cancelled(Actor),
 }
 
-impl Taken {
+impl StepResult {
     /// Returns why the step did not succeed, or `None` if it did.
     pub fn trouble(self) -> Option<String> {
         match self {
-            Taken::Done => None,
-            Taken::Failed(why) | Taken::Moved(why) | Taken::Unknown(why) | Taken::Denied(why) => Some(why),
-            Taken::Cancelled(by) => Some(format!("cancelled by {by}")),
+            StepResult::Done => None,
+            StepResult::Failed(why)
+            | StepResult::Moved(why)
+            | StepResult::Unknown(why)
+            | StepResult::Denied(why) => Some(why),
+            StepResult::Cancelled(by) => Some(format!("cancelled by {by}")),
         }
     }
 }
 
 /// The current state of a step's object.
-pub(super) enum Seen {
+pub(super) enum ObjectState {
     Object(Value),
     Missing,
     /// The cluster refuses to return the object, or did not respond in time.
@@ -133,7 +136,7 @@ fn never_continued(claim: &Claim, why: &str, next: &str) -> Ended {
 impl<'a> Attempt<'a> {
     /// Executes all remaining phases, and returns the result of the run.
     async fn execute(&mut self) -> Result<Ended> {
-        let Err(exit) = self.phases().await;
+        let exit = self.phases().await.unwrap_or_else(|early| early);
         let Exit::Ended(ended) = exit else { return Err(exit) };
         let ended = Box::pin(self.settle(ended)).await?;
         // Do this before `disown` removes the field manager that identifies this change.
@@ -160,10 +163,11 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    async fn phases(&mut self) -> Result<std::convert::Infallible> {
+    /// Acts, verifies and undoes. An error is an early exit, for example after a lost lease.
+    async fn phases(&mut self) -> Result<Exit> {
         let run = &self.claim.run;
         if run.phase == Phase::Verify && run.verified {
-            return Err(self.second_look().await?);
+            return self.second_look().await;
         }
         let because = match run.phase {
             Phase::Act => Box::pin(self.act()).await?,
@@ -177,10 +181,10 @@ impl<'a> Attempt<'a> {
                 Verified::Holds | Verified::Cancelled(_) if self.is_temporary() => {
                     messages::TIME_IS_OVER.into()
                 }
-                Verified::Holds => return Err(self.verified().await?),
+                Verified::Holds => return self.verified().await,
                 Verified::Fails(because) => because,
                 Verified::Reverted(tool) if self.plan().undoable(&self.records).len() <= 1 => {
-                    return Err(Exit::Ended(Ended::Failed(messages::reverted(tool))));
+                    return Ok(Exit::Ended(Ended::Failed(messages::reverted(tool))));
                 }
                 Verified::Reverted(tool) => messages::reverted(tool),
                 // These changes are undone even if somebody cancels the run.
@@ -189,11 +193,11 @@ impl<'a> Attempt<'a> {
                 }
                 Verified::Cancelled(by) => {
                     let note = messages::cancelled_in_verify(&by, self.plan(), &self.records);
-                    return Err(Exit::Ended(Ended::Cancelled(note)));
+                    return Ok(Exit::Ended(Ended::Cancelled(note)));
                 }
             },
         };
-        Err(Box::pin(self.undo(because)).await?)
+        Box::pin(self.undo(because)).await
     }
 
     /// Returns true if the changes are temporary, so that the run undoes them at the end.
@@ -239,20 +243,20 @@ impl<'a> Attempt<'a> {
     }
 
     /// Reads the step's object. Waits while the cluster does not respond.
-    pub async fn read(&self, step: &Step) -> Result<Seen> {
-        let Some(object) = step.object() else { return Ok(Seen::Missing) };
+    pub async fn read(&self, step: &Step) -> Result<ObjectState> {
+        let Some(object) = step.object() else { return Ok(ObjectState::Missing) };
         let give_up = Instant::now() + self.patience();
         let mut pace = pace();
         loop {
             self.hold.go_on()?;
             match self.cluster.get(object).await {
-                Ok(seen) => return Ok(Seen::Object(seen)),
-                Err(ClusterError::NotFound { .. }) => return Ok(Seen::Missing),
-                Err(error) if passes(&error) && Instant::now() < give_up => {
+                Ok(seen) => return Ok(ObjectState::Object(seen)),
+                Err(ClusterError::NotFound { .. }) => return Ok(ObjectState::Missing),
+                Err(error) if is_transient(&error) && Instant::now() < give_up => {
                     tracing::warn!(%error, "waiting for the cluster");
                     self.hold.pause(pace.next()).await?;
                 }
-                Err(error) => return Ok(Seen::Unreadable(error.to_string())),
+                Err(error) => return Ok(ObjectState::Unreadable(error.to_string())),
             }
         }
     }
@@ -284,15 +288,17 @@ impl<'a> Attempt<'a> {
         &mut self,
         phase: Phase,
         index: u32,
-        taken: &Taken,
-        done: Outcome,
+        taken: &StepResult,
+        done: StepOutcome,
     ) -> Result<()> {
         let (state, outcome) = match taken {
-            Taken::Done => (StepState::Done, done),
-            Taken::Failed(why) => (StepState::Failed, Outcome::because(why)),
-            Taken::Denied(why) => (StepState::Failed, Outcome { is_denied: true, ..Outcome::because(why) }),
-            Taken::Unknown(why) => (StepState::Unknown, Outcome::because(why)),
-            Taken::Moved(_) | Taken::Cancelled(_) => return Ok(()),
+            StepResult::Done => (StepState::Done, done),
+            StepResult::Failed(why) => (StepState::Failed, StepOutcome::because(why)),
+            StepResult::Denied(why) => {
+                (StepState::Failed, StepOutcome { is_denied: true, ..StepOutcome::because(why) })
+            }
+            StepResult::Unknown(why) => (StepState::Unknown, StepOutcome::because(why)),
+            StepResult::Moved(_) | StepResult::Cancelled(_) => return Ok(()),
         };
         tracing::info!(step = index, ?taken, "a step has ended");
         self.finish(phase, index, state, &outcome).await
@@ -304,7 +310,7 @@ impl<'a> Attempt<'a> {
         phase: Phase,
         index: u32,
         state: StepState,
-        outcome: &Outcome,
+        outcome: &StepOutcome,
     ) -> Result<()> {
         let outcome = serde_json::to_value(outcome).unwrap_or_default();
         let (ledger, fence, now) = (&self.runner.ledger, self.hold.fence(), now());
@@ -318,7 +324,7 @@ impl<'a> Attempt<'a> {
 
     /// Stores that a step ended before its change was sent.
     pub async fn end_untried(&mut self, index: u32, state: StepState, why: &str) -> Result<()> {
-        let outcome = serde_json::to_value(Outcome::because(why)).unwrap_or_default();
+        let outcome = serde_json::to_value(StepOutcome::because(why)).unwrap_or_default();
         let (ledger, fence, now) = (&self.runner.ledger, self.hold.fence(), now());
         self.hold.write(|| ledger.end_untried_step(fence, index, state, &outcome, now)).await?;
         let (intent, outcome, ended_at) = (Value::Null, Some(outcome), Some(now));
@@ -350,8 +356,7 @@ impl<'a> Attempt<'a> {
 /// Returns the current time in microseconds, as the database stores it.
 /// A person's answer refers to a step by this time, so both must be equal.
 pub(super) fn now() -> Timestamp {
-    let now = Timestamp::now();
-    Timestamp::from_microsecond(now.as_microsecond()).unwrap_or(now)
+    ledger::to_the_microsecond(Timestamp::now())
 }
 
 /// Returns why an earlier worker could not complete a step.
@@ -361,7 +366,7 @@ pub(super) fn recorded_why(record: Option<&StepRecord>) -> String {
 }
 
 /// Returns true if a retry may succeed after this error.
-pub(super) fn passes(error: &ClusterError) -> bool {
+pub(super) fn is_transient(error: &ClusterError) -> bool {
     match error {
         ClusterError::Unreachable { .. } | ClusterError::Open { .. } | ClusterError::Other { .. } => true,
         ClusterError::Conflict { reason, .. } => reason == "Conflict",

@@ -58,7 +58,7 @@ impl Holding {
 
 /// The last changes of this run. They show whether a status can be older than the changes.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Written<'a> {
+pub(super) struct LastWrites<'a> {
     /// Seconds since the last change.
     pub ago_s: i64,
     /// See [`Outcome::exceeded`](super::effect::Outcome).
@@ -69,7 +69,7 @@ pub(super) struct Written<'a> {
 /// `seen` is `None` if the object does not exist.
 /// For `NotCrashLooping`, this only checks that the workload exists.
 /// The module `pods` does the rest. Without `written`, the status counts as current.
-pub(super) fn look(condition: &Condition, seen: Option<&Value>, written: Option<Written<'_>>) -> Holding {
+pub(super) fn look(condition: &Condition, seen: Option<&Value>, written: Option<LastWrites<'_>>) -> Holding {
     let Some(object) = object_of(condition) else {
         return Inconclusive("this condition needs more than one object".into());
     };
@@ -242,7 +242,7 @@ fn job(seen: &Value) -> Holding {
 /// Checks whether a rollout is complete.
 /// If pods get the new template only after people act, it is enough that all pods are ready.
 /// Paused workloads and the strategy `OnDelete` wait for people in this way.
-fn rollout(kind: &str, seen: &Value, written: Option<Written<'_>>) -> Holding {
+fn rollout(kind: &str, seen: &Value, written: Option<LastWrites<'_>>) -> Holding {
     if !observed(seen) {
         return Waiting("waiting for the controller to see the change".into());
     }
@@ -254,7 +254,7 @@ fn rollout(kind: &str, seen: &Value, written: Option<Written<'_>>) -> Holding {
     }
 }
 
-fn deployment(seen: &Value, written: Option<Written<'_>>) -> Holding {
+fn deployment(seen: &Value, written: Option<LastWrites<'_>>) -> Holding {
     let wanted = seen.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
     let (updated, all, available) = (
         number(seen, "/status/updatedReplicas"),
@@ -289,7 +289,7 @@ fn deployment(seen: &Value, written: Option<Written<'_>>) -> Holding {
 /// The controller measures the time since the last progress, which may be before this run's change.
 /// Therefore, `observedGeneration` does not show to which rollout the condition belongs.
 /// `lastTransitionTime` does not show it either, because it stays the same after another failure.
-fn is_of_our_rollout(exceeded: &Value, seen: &Value, written: Option<Written<'_>>) -> bool {
+fn is_of_our_rollout(exceeded: &Value, seen: &Value, written: Option<LastWrites<'_>>) -> bool {
     written.is_none_or(|written| {
         written.ago_s >= number(seen, "/spec/progressDeadlineSeconds")
             && (written.exceeded.is_none() || written.exceeded != text(exceeded, "/lastUpdateTime"))

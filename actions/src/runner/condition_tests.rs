@@ -73,7 +73,7 @@ fn an_exceeded_deadline_fails_only_the_rollout_that_exceeded_it() {
         ("its time began with the rollout before ours", None, 20, "10:20", false),
     ];
     for (what, exceeded, ago_s, updated_at, fails) in table {
-        let found = super::look(&condition, Some(&seen(updated_at)), Some(Written { ago_s, exceeded }));
+        let found = super::look(&condition, Some(&seen(updated_at)), Some(LastWrites { ago_s, exceeded }));
         assert_eq!(matches!(found, Fails(_)), fails, "{what}: {found:?}");
     }
     assert!(matches!(look(&condition, Some(&seen("10:00"))), Fails(_)), "nobody changed it");

@@ -2,7 +2,7 @@
 //! Otherwise the next server-side apply, for example by Helm, would fail with a conflict.
 
 use crate::cluster::ClusterError;
-use crate::runner::attempt::{Attempt, passes};
+use crate::runner::attempt::{Attempt, is_transient};
 use crate::runner::hold::{Pace, Result};
 use futures::{StreamExt, TryStreamExt, stream};
 use ledger::{Ended, ObjectRef, Plan, Step};
@@ -32,7 +32,7 @@ impl Attempt<'_> {
             self.hold.ours()?;
             match self.cluster.disown(object, created).await {
                 Ok(()) | Err(ClusterError::NotFound { .. }) => return Ok(()),
-                Err(error) if passes(&error) && Instant::now() < give_up => {
+                Err(error) if is_transient(&error) && Instant::now() < give_up => {
                     self.hold.pause(pace.next()).await?;
                 }
                 Err(error) => {

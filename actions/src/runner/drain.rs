@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
 use crate::objects::{pods_to_move, text};
-use crate::runner::attempt::{Attempt, Taken, passes};
+use crate::runner::attempt::{Attempt, StepResult, is_transient};
 use crate::runner::hold::{Pace, Result};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
@@ -19,7 +19,12 @@ const AT_ONCE: usize = 8;
 impl Attempt<'_> {
     /// Drains nodes.
     /// A drain can be repeated after a crash, because it evicts only the pods that are left.
-    pub async fn drain(&self, cluster: &Cluster, nodes: &[ObjectRef], until: Timestamp) -> Result<Taken> {
+    pub async fn drain(
+        &self,
+        cluster: &Cluster,
+        nodes: &[ObjectRef],
+        until: Timestamp,
+    ) -> Result<StepResult> {
         let mut pace = Pace::new(Duration::from_millis(500), Duration::from_secs(5));
         let (mut all, mut shown) = (0, String::new());
         let (mut first, mut is_first) = (BTreeSet::new(), true);
@@ -28,20 +33,20 @@ impl Attempt<'_> {
             let found = evict(cluster, nodes, &mut first, is_first, &must_stop).await;
             self.hold.go_on()?;
             if let Some(by) = self.hold.cancelled() {
-                return Ok(Taken::Cancelled(by));
+                return Ok(StepResult::Cancelled(by));
             }
             is_first &= found.is_err();
             let line = match found {
-                Ok((0, _)) => return Ok(Taken::Done),
+                Ok((0, _)) => return Ok(StepResult::Done),
                 Ok((left, refused)) => {
                     all = all.max(left);
                     in_words(all - left, all, refused)
                 }
-                Err(error) if passes(&error) => error.to_string(),
-                Err(error) => return Ok(Taken::Failed(error.to_string())),
+                Err(error) if is_transient(&error) => error.to_string(),
+                Err(error) => return Ok(StepResult::Failed(error.to_string())),
             };
             if Timestamp::now() >= until {
-                return Ok(Taken::Failed(format!("time is up: {line}")));
+                return Ok(StepResult::Failed(format!("time is up: {line}")));
             }
             if line != shown {
                 let (ledger, fence) = (&self.runner.ledger, self.hold.fence());
@@ -102,7 +107,7 @@ async fn evict(
             Err(ClusterError::Budget { .. }) => refused += 1,
             // Continue with other pods.
             // For example, the API server cannot evict a pod with two budgets.
-            Err(error) if passes(&error) => trouble = Some(error),
+            Err(error) if is_transient(&error) => trouble = Some(error),
             Err(error) => return Err(error),
         }
     }

@@ -67,7 +67,7 @@ impl Intent {
 /// The stored outcome of a step.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Outcome {
+pub(super) struct StepOutcome {
     pub uid: Option<String>,
     pub resource_version: Option<String>,
     /// The generation after the change. If it has changed since, undo is refused (G7).
@@ -106,19 +106,19 @@ pub(super) struct Outcome {
     pub is_visible: bool,
 }
 
-impl Outcome {
+impl StepOutcome {
     /// Returns the outcome of a completed step. `seen` may already contain later changes by others.
     /// One change raises the generation by at most one, so a higher generation belongs to others.
-    pub fn done(intent: &Intent, seen: Option<&Value>, at: Timestamp) -> Outcome {
+    pub fn done(intent: &Intent, seen: Option<&Value>, at: Timestamp) -> StepOutcome {
         let Some(seen) = seen else {
-            return Outcome { uid: intent.uid.clone(), at: Some(at), ..Outcome::default() };
+            return StepOutcome { uid: intent.uid.clone(), at: Some(at), ..StepOutcome::default() };
         };
         let read = Intent::new(String::new(), Some(seen));
         let generation = match (intent.generation, read.generation) {
             (Some(before), Some(after)) => Some(after.min(before + 1)),
             (_, after) => after,
         };
-        Outcome {
+        StepOutcome {
             uid: read.uid,
             resource_version: read.resource_version,
             generation,
@@ -128,19 +128,19 @@ impl Outcome {
             exceeded: exceeded_deadline(seen)
                 .and_then(|exceeded| exceeded["lastUpdateTime"].as_str())
                 .map(str::to_string),
-            ..Outcome::default()
+            ..StepOutcome::default()
         }
     }
 
     /// Returns the outcome of a step that did not succeed.
-    pub fn because(why: &str) -> Outcome {
-        Outcome { why: Some(why.to_string()), ..Outcome::default() }
+    pub fn because(why: &str) -> StepOutcome {
+        StepOutcome { why: Some(why.to_string()), ..StepOutcome::default() }
     }
 }
 
 /// What an object shows about a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reading {
+pub(super) enum ChangeEvidence {
     /// The change happened.
     Ours,
     /// The change has not happened. A retry with the current resourceVersion is safe.
@@ -157,57 +157,59 @@ pub(super) fn classify(
     seen: Option<&Value>,
     intended_at: Timestamp,
     now: Timestamp,
-) -> Reading {
+) -> ChangeEvidence {
     match (step, seen) {
-        (Step::Delete { .. }, None) => Reading::Ours,
+        (Step::Delete { .. }, None) => ChangeEvidence::Ours,
         (Step::Delete { .. }, Some(seen)) => {
             let another = intent.uid.is_some() && intent.uid.as_deref() != uid(seen);
             let going = seen.pointer("/metadata/deletionTimestamp").is_some_and(|at| !at.is_null());
-            if another || going { Reading::Ours } else { Reading::NotYet }
+            if another || going { ChangeEvidence::Ours } else { ChangeEvidence::NotYet }
         }
         (Step::Create { body, .. }, None) => {
             let ttl = body.pointer("/spec/ttlSecondsAfterFinished").and_then(Value::as_i64);
             let surely_there = ttl.unwrap_or(CREATED_IS_SURELY_THERE_S).min(CREATED_IS_SURELY_THERE_S);
             if now.as_second() - intended_at.as_second() < surely_there {
-                Reading::NotYet
+                ChangeEvidence::NotYet
             } else {
-                Reading::Overtaken
+                ChangeEvidence::Overtaken
             }
         }
         (Step::Create { .. }, Some(seen)) => {
             if has_key(seen, &intent.key) {
-                Reading::Ours
+                ChangeEvidence::Ours
             } else {
-                Reading::Overtaken
+                ChangeEvidence::Overtaken
             }
         }
         // Commands are safe to repeat in the same pod.
-        (Step::Exec { object, .. }, Some(seen)) if object.uid.as_deref() == uid(seen) => Reading::NotYet,
-        (Step::Exec { .. }, _) => Reading::Overtaken,
+        (Step::Exec { object, .. }, Some(seen)) if object.uid.as_deref() == uid(seen) => {
+            ChangeEvidence::NotYet
+        }
+        (Step::Exec { .. }, _) => ChangeEvidence::Overtaken,
         (Step::Subresource { .. }, Some(seen)) => {
             if intent.uid.is_some() && intent.uid.as_deref() != uid(seen) {
-                Reading::Overtaken
+                ChangeEvidence::Overtaken
             } else if has_values(step, seen) {
-                Reading::Ours
+                ChangeEvidence::Ours
             } else if is_version(&intent.resource_version, seen) {
-                Reading::NotYet
+                ChangeEvidence::NotYet
             } else {
-                Reading::Overtaken
+                ChangeEvidence::Overtaken
             }
         }
         (Step::Patch { .. }, Some(seen)) => {
             if intent.uid.is_some() && intent.uid.as_deref() != uid(seen) {
-                Reading::Overtaken
+                ChangeEvidence::Overtaken
             } else if has_key(seen, &intent.key) {
-                Reading::Ours
+                ChangeEvidence::Ours
             } else if same_meaning(intent, seen) {
-                Reading::NotYet
+                ChangeEvidence::NotYet
             } else {
-                Reading::Overtaken
+                ChangeEvidence::Overtaken
             }
         }
         // The object is gone. Steps that change no single object are never read back.
-        _ => Reading::Overtaken,
+        _ => ChangeEvidence::Overtaken,
     }
 }
 
@@ -370,7 +372,7 @@ fn spec(seen: &Value) -> Option<String> {
 }
 
 /// Returns true if nobody has changed the object since this run's step (G7).
-pub(super) fn unchanged_since(outcome: &Outcome, key: &str, seen: Option<&Value>) -> bool {
+pub(super) fn unchanged_since(outcome: &StepOutcome, key: &str, seen: Option<&Value>) -> bool {
     seen.is_some_and(|seen| {
         has_key(seen, key)
             && outcome.uid.as_deref() == uid(seen)

@@ -75,23 +75,37 @@ fn the_object_that_is_read_back_shows_whether_the_change_happened() {
     };
     let no_generation = Intent { generation: None, ..intent.clone() };
     let table = [
-        ("the key is there", patch(), &intent, Some(seen("u1", "11", Some(4), Some("k"))), 0, Reading::Ours),
+        (
+            "the key is there",
+            patch(),
+            &intent,
+            Some(seen("u1", "11", Some(4), Some("k"))),
+            0,
+            ChangeEvidence::Ours,
+        ),
         (
             "the key is there and someone went on",
             patch(),
             &intent,
             Some(seen("u1", "15", Some(6), Some("k"))),
             0,
-            Reading::Ours,
+            ChangeEvidence::Ours,
         ),
-        ("nothing has moved", patch(), &intent, Some(seen("u1", "10", Some(3), None)), 0, Reading::NotYet),
+        (
+            "nothing has moved",
+            patch(),
+            &intent,
+            Some(seen("u1", "10", Some(3), None)),
+            0,
+            ChangeEvidence::NotYet,
+        ),
         (
             "an earlier step's key",
             patch(),
             &intent,
             Some(seen("u1", "10", Some(3), Some("j"))),
             0,
-            Reading::NotYet,
+            ChangeEvidence::NotYet,
         ),
         (
             "only the status has moved",
@@ -99,7 +113,7 @@ fn the_object_that_is_read_back_shows_whether_the_change_happened() {
             &intent,
             Some(seen("u1", "19", Some(3), None)),
             0,
-            Reading::NotYet,
+            ChangeEvidence::NotYet,
         ),
         (
             "someone changed it",
@@ -107,7 +121,7 @@ fn the_object_that_is_read_back_shows_whether_the_change_happened() {
             &intent,
             Some(seen("u1", "19", Some(4), None)),
             0,
-            Reading::Overtaken,
+            ChangeEvidence::Overtaken,
         ),
         (
             "someone changed it with a key",
@@ -115,7 +129,7 @@ fn the_object_that_is_read_back_shows_whether_the_change_happened() {
             &intent,
             Some(seen("u1", "19", Some(4), Some("j"))),
             0,
-            Reading::Overtaken,
+            ChangeEvidence::Overtaken,
         ),
         (
             "no generation, not moved",
@@ -123,7 +137,7 @@ fn the_object_that_is_read_back_shows_whether_the_change_happened() {
             &no_generation,
             Some(seen("u1", "10", None, None)),
             0,
-            Reading::NotYet,
+            ChangeEvidence::NotYet,
         ),
         (
             "no generation, moved",
@@ -131,7 +145,7 @@ fn the_object_that_is_read_back_shows_whether_the_change_happened() {
             &no_generation,
             Some(seen("u1", "11", None, None)),
             0,
-            Reading::Overtaken,
+            ChangeEvidence::Overtaken,
         ),
         (
             "another of the same name",
@@ -139,24 +153,31 @@ fn the_object_that_is_read_back_shows_whether_the_change_happened() {
             &intent,
             Some(seen("u2", "10", Some(3), None)),
             0,
-            Reading::Overtaken,
+            ChangeEvidence::Overtaken,
         ),
-        ("it is gone", patch(), &intent, None, 0, Reading::Overtaken),
-        ("deleted", delete(), &intent, None, 0, Reading::Ours),
-        ("deleted and made anew", delete(), &intent, Some(seen("u2", "30", None, None)), 0, Reading::Ours),
-        ("not deleted", delete(), &intent, Some(seen("u1", "30", None, None)), 0, Reading::NotYet),
-        ("created", create(None), &intent, Some(seen("u9", "30", None, Some("k"))), 0, Reading::Ours),
+        ("it is gone", patch(), &intent, None, 0, ChangeEvidence::Overtaken),
+        ("deleted", delete(), &intent, None, 0, ChangeEvidence::Ours),
+        (
+            "deleted and made anew",
+            delete(),
+            &intent,
+            Some(seen("u2", "30", None, None)),
+            0,
+            ChangeEvidence::Ours,
+        ),
+        ("not deleted", delete(), &intent, Some(seen("u1", "30", None, None)), 0, ChangeEvidence::NotYet),
+        ("created", create(None), &intent, Some(seen("u9", "30", None, Some("k"))), 0, ChangeEvidence::Ours),
         (
             "created by someone else",
             create(None),
             &intent,
             Some(seen("u9", "30", None, None)),
             0,
-            Reading::Overtaken,
+            ChangeEvidence::Overtaken,
         ),
-        ("not created", create(None), &intent, None, 30, Reading::NotYet),
-        ("not there after long", create(None), &intent, None, 600, Reading::Overtaken),
-        ("not there after its time to live", create(Some(20)), &intent, None, 30, Reading::Overtaken),
+        ("not created", create(None), &intent, None, 30, ChangeEvidence::NotYet),
+        ("not there after long", create(None), &intent, None, 600, ChangeEvidence::Overtaken),
+        ("not there after its time to live", create(Some(20)), &intent, None, 30, ChangeEvidence::Overtaken),
     ];
     for (what, step, intent, seen, later, expected) in table {
         assert_eq!(classify(&step, intent, seen.as_ref(), after(0), after(later)), expected, "{what}");
@@ -167,7 +188,7 @@ fn the_object_that_is_read_back_shows_whether_the_change_happened() {
 fn a_pod_that_is_terminating_counts_as_deleted() {
     let intent = Intent::new("k".into(), Some(&seen("u1", "10", None, None)));
     let going = json!({"metadata": {"uid": "u1", "deletionTimestamp": "2026-01-01T00:00:00Z"}});
-    assert_eq!(classify(&delete(), &intent, Some(&going), after(0), after(0)), Reading::Ours);
+    assert_eq!(classify(&delete(), &intent, Some(&going), after(0), after(0)), ChangeEvidence::Ours);
 }
 
 #[test]
@@ -204,7 +225,7 @@ fn a_created_object_has_the_key_and_no_version() {
 fn a_late_read_counts_only_petrels_own_write() {
     let intent = Intent::new("k".into(), Some(&seen("u1", "10", Some(3), None)));
     let late = seen("u1", "40", Some(7), Some("k"));
-    let outcome = Outcome::done(&intent, Some(&late), after(0));
+    let outcome = StepOutcome::done(&intent, Some(&late), after(0));
     assert_eq!(outcome.generation, Some(4));
     assert!(
         !unchanged_since(&outcome, "k", Some(&late)),
@@ -214,7 +235,7 @@ fn a_late_read_counts_only_petrels_own_write() {
 
 #[test]
 fn undo_needs_an_object_that_nobody_has_changed_since() {
-    let outcome = Outcome { uid: Some("u1".into()), generation: Some(4), ..Outcome::default() };
+    let outcome = StepOutcome { uid: Some("u1".into()), generation: Some(4), ..StepOutcome::default() };
     assert!(
         unchanged_since(&outcome, "k", Some(&seen("u1", "99", Some(4), Some("k")))),
         "a change of the status does not prevent undo"
@@ -240,9 +261,9 @@ fn without_a_generation_the_spec_tells_whether_anybody_changed_it() {
     let now = Timestamp::UNIX_EPOCH;
     let intent = Intent::new("k".into(), Some(&hpa("10", None, 5)));
     let read = |seen: &Value| classify(&patch(), &intent, Some(seen), now, now);
-    assert_eq!(read(&hpa("12", None, 5)), Reading::NotYet, "only its status has moved");
-    assert_eq!(read(&hpa("12", None, 6)), Reading::Overtaken);
-    let outcome = Outcome::done(&intent, Some(&hpa("13", Some("k"), 9)), now);
+    assert_eq!(read(&hpa("12", None, 5)), ChangeEvidence::NotYet, "only its status has moved");
+    assert_eq!(read(&hpa("12", None, 6)), ChangeEvidence::Overtaken);
+    let outcome = StepOutcome::done(&intent, Some(&hpa("13", Some("k"), 9)), now);
     assert!(unchanged_since(&outcome, "k", Some(&hpa("14", Some("k"), 9))));
     assert!(!unchanged_since(&outcome, "k", Some(&hpa("14", Some("k"), 8))), "a person has edited it since");
 }
@@ -254,7 +275,7 @@ fn the_version_tells_whether_anybody_changed_a_config_map() {
             json!({"uid": "u1", "resourceVersion": version, "annotations": {STEP_ANNOTATION: "k"}});
         json!({"metadata": metadata, "data": {"LOG_LEVEL": "debug"}})
     };
-    let outcome = Outcome::done(&Intent::new("k".into(), None), Some(&map("7")), Timestamp::UNIX_EPOCH);
+    let outcome = StepOutcome::done(&Intent::new("k".into(), None), Some(&map("7")), Timestamp::UNIX_EPOCH);
     assert!(unchanged_since(&outcome, "k", Some(&map("7"))));
     assert!(!unchanged_since(&outcome, "k", Some(&map("8"))));
 }
@@ -288,12 +309,12 @@ proptest! {
                 Event::Attempt => {
                     let now = picture(version, generation, &key);
                     match classify(&patch(), &intent, Some(&now), after(0), after(1)) {
-                        Reading::Ours => prop_assert_eq!(applied, 1),
-                        Reading::NotYet => {
+                        ChangeEvidence::Ours => prop_assert_eq!(applied, 1),
+                        ChangeEvidence::NotYet => {
                             prop_assert_eq!(applied, 0);
                             under_way.push(body(&patch(), &intent, now.pointer("/metadata/resourceVersion").and_then(Value::as_str)));
                         }
-                        Reading::Overtaken => prop_assert!(false, "only Petrel changes this object"),
+                        ChangeEvidence::Overtaken => prop_assert!(false, "only Petrel changes this object"),
                     }
                 }
                 Event::Arrive(which) => if !under_way.is_empty() {

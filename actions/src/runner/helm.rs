@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, ClusterError};
 use crate::helm;
 use crate::helm::{Release, Revision};
 use crate::objects::Secrets;
-use crate::runner::attempt::{Attempt, Taken, pace, passes};
+use crate::runner::attempt::{Attempt, StepResult, is_transient, pace};
 use crate::runner::hold::Result;
 use http::{Method, StatusCode};
 use jiff::Timestamp;
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 /// What the history of a release shows about a step.
 #[derive(Debug, PartialEq, Eq)]
-enum History {
+enum StepInHistory {
     /// The step has not changed the release.
     Ready,
     Done,
@@ -29,9 +29,9 @@ enum History {
 
 impl Attempt<'_> {
     /// Executes a Helm step after its start was stored, or continues the step of an earlier worker.
-    pub async fn helm(&self, phase: Phase, index: u32, step: &Step) -> Result<Taken> {
+    pub async fn helm(&self, phase: Phase, index: u32, step: &Step) -> Result<StepResult> {
         let Step::Helm { release, revision, command, chart, objects, .. } = step else {
-            return Ok(Taken::Failed("this step is not about Helm".into()));
+            return Ok(StepResult::Failed("this step is not about Helm".into()));
         };
         let key = step_key(self.request(), phase, index);
         let mut give_up = Instant::now() + self.patience();
@@ -40,14 +40,18 @@ impl Attempt<'_> {
             self.hold.go_on()?;
             let newest = match read(&self.cluster, release).await {
                 Ok(newest) => newest,
-                Err(error) if passes(&error) && Instant::now() < give_up => {
+                Err(error) if is_transient(&error) && Instant::now() < give_up => {
                     self.hold.pause(pace.next()).await?;
                     continue;
                 }
                 Err(error) => {
                     let why = format!("the history is not readable: {error}");
                     let may_have_happened = complaint.is_some() || self.is_left_over(phase, index);
-                    return Ok(if may_have_happened { Taken::Unknown(why) } else { Taken::Failed(why) });
+                    return Ok(if may_have_happened {
+                        StepResult::Unknown(why)
+                    } else {
+                        StepResult::Failed(why)
+                    });
                 }
             };
             let history = match &newest {
@@ -55,9 +59,9 @@ impl Attempt<'_> {
                 Some((newest, content))
                     if phase == Phase::Undo && newest.number == *revision && !self.has_made(content) =>
                 {
-                    History::Changed
+                    StepInHistory::Changed
                 }
-                Some((newest, _)) if phase == Phase::Undo && newest.number < *revision => History::Done,
+                Some((newest, _)) if phase == Phase::Undo && newest.number < *revision => StepInHistory::Done,
                 newest => look(command, &key, *revision, newest.as_ref()),
             };
             // An error can contain values of the release.
@@ -68,30 +72,32 @@ impl Attempt<'_> {
                 _ => ". The CustomResourceDefinitions of the chart may remain",
             };
             match (history, complaint.take().map(hide)) {
-                (History::Done, _) => return Ok(Taken::Done),
+                (StepInHistory::Done, _) => return Ok(StepResult::Done),
                 // An earlier worker may have crashed before it changed anything.
                 // Do not begin now, because the approval has expired (G2).
-                (History::Ready, None)
+                (StepInHistory::Ready, None)
                     if phase == Phase::Act && Timestamp::now() >= self.claim.start_by + RESCUE_WITHIN =>
                 {
-                    return Ok(Taken::Failed(EXPIRED.into()));
+                    return Ok(StepResult::Failed(EXPIRED.into()));
                 }
-                (History::Ready, None) => {}
-                (History::Ready, Some(why)) if stays.is_empty() => return Ok(Taken::Failed(why)),
-                (History::Ready, Some(why)) => return Ok(Taken::Unknown(why + stays)),
-                (History::Failed(why), complaint) => {
-                    return Ok(Taken::Unknown(complaint.unwrap_or(why) + stays));
+                (StepInHistory::Ready, None) => {}
+                (StepInHistory::Ready, Some(why)) if stays.is_empty() => return Ok(StepResult::Failed(why)),
+                (StepInHistory::Ready, Some(why)) => return Ok(StepResult::Unknown(why + stays)),
+                (StepInHistory::Failed(why), complaint) => {
+                    return Ok(StepResult::Unknown(complaint.unwrap_or(why) + stays));
                 }
-                (History::Changed, why) => {
+                (StepInHistory::Changed, why) => {
                     let changed = format!("somebody else has changed release {}", release.name);
-                    return Ok(Taken::Failed(why.map_or(changed.clone(), |why| format!("{changed}. {why}"))));
+                    return Ok(StepResult::Failed(
+                        why.map_or(changed.clone(), |why| format!("{changed}. {why}")),
+                    ));
                 }
             }
             // Undo with Petrel's own account, because the requester may have lost the permission.
             let account = if phase == Phase::Undo { Ok(self.cluster.clone()) } else { self.of_requester() };
             let account = match account {
                 Ok(account) => account,
-                Err(error) => return Ok(Taken::Failed(error.to_string())),
+                Err(error) => return Ok(StepResult::Failed(error.to_string())),
             };
             let hold = self.hold;
             let may = |method: &Method, path: &str| match hold.ours() {
@@ -143,27 +149,27 @@ async fn read(cluster: &Cluster, release: &ObjectRef) -> Result<Option<(Revision
 }
 
 /// Finds out whether a step has happened. `revision` was the newest revision before the step.
-fn look(command: &[String], key: &str, revision: u32, newest: Option<&(Revision, Release)>) -> History {
+fn look(command: &[String], key: &str, revision: u32, newest: Option<&(Revision, Release)>) -> StepInHistory {
     let Some((newest, content)) = newest else {
         let is_gone = command.first().is_some_and(|command| command == "uninstall");
         return match revision {
-            _ if is_gone => History::Done,
-            0 => History::Ready,
-            _ => History::Changed,
+            _ if is_gone => StepInHistory::Done,
+            0 => StepInHistory::Ready,
+            _ => StepInHistory::Changed,
         };
     };
     if newest.number == revision {
-        return History::Ready;
+        return StepInHistory::Ready;
     }
     if newest.number != revision + 1 || !content.is_result_of(command, key) {
-        return History::Changed;
+        return StepInHistory::Changed;
     }
     match newest.status.as_str() {
-        "deployed" => History::Done,
+        "deployed" => StepInHistory::Done,
         status if newest.is_pending() => {
-            History::Failed(format!("helm was interrupted; the release is {status}"))
+            StepInHistory::Failed(format!("helm was interrupted; the release is {status}"))
         }
-        _ => History::Failed(content.description()),
+        _ => StepInHistory::Failed(content.description()),
     }
 }
 
@@ -268,25 +274,29 @@ mod tests {
         let words = |line: &str| line.split(' ').map(String::from).collect::<Vec<_>>();
         let interrupted = "helm was interrupted; the release is pending-upgrade";
         for (line, newest, found) in [
-            ("upgrade", Some(revision(3, "deployed", "other", "")), History::Ready),
-            ("upgrade", Some(revision(4, "deployed", "mine", "")), History::Done),
-            ("upgrade", Some(revision(4, "deployed", "other", "")), History::Changed),
-            ("upgrade", Some(revision(5, "deployed", "mine", "")), History::Changed),
-            ("upgrade", Some(revision(4, "failed", "mine", "no")), History::Failed("no".into())),
+            ("upgrade", Some(revision(3, "deployed", "other", "")), StepInHistory::Ready),
+            ("upgrade", Some(revision(4, "deployed", "mine", "")), StepInHistory::Done),
+            ("upgrade", Some(revision(4, "deployed", "other", "")), StepInHistory::Changed),
+            ("upgrade", Some(revision(5, "deployed", "mine", "")), StepInHistory::Changed),
+            ("upgrade", Some(revision(4, "failed", "mine", "no")), StepInHistory::Failed("no".into())),
             (
                 "upgrade",
                 Some(revision(4, "pending-upgrade", "mine", "")),
-                History::Failed(interrupted.into()),
+                StepInHistory::Failed(interrupted.into()),
             ),
-            ("upgrade", None, History::Changed),
-            ("rollback 2", Some(revision(4, "deployed", "other", "Rollback to 2")), History::Done),
-            ("rollback 2", Some(revision(4, "deployed", "other", "Rollback to 1")), History::Changed),
-            ("rollback 2", Some(revision(4, "deployed", "other", "Upgrade complete")), History::Changed),
-            ("uninstall", Some(revision(3, "uninstalling", "other", "")), History::Ready),
-            ("uninstall", None, History::Done),
+            ("upgrade", None, StepInHistory::Changed),
+            ("rollback 2", Some(revision(4, "deployed", "other", "Rollback to 2")), StepInHistory::Done),
+            ("rollback 2", Some(revision(4, "deployed", "other", "Rollback to 1")), StepInHistory::Changed),
+            (
+                "rollback 2",
+                Some(revision(4, "deployed", "other", "Upgrade complete")),
+                StepInHistory::Changed,
+            ),
+            ("uninstall", Some(revision(3, "uninstalling", "other", "")), StepInHistory::Ready),
+            ("uninstall", None, StepInHistory::Done),
         ] {
             assert_eq!(look(&words(line), "mine", 3, newest.as_ref()), found, "{line} {newest:?}");
         }
-        assert_eq!(look(&words("install"), "mine", 0, None), History::Ready);
+        assert_eq!(look(&words("install"), "mine", 0, None), StepInHistory::Ready);
     }
 }

@@ -36,7 +36,7 @@ pub(super) struct Hold {
     stop: CancellationToken,
     /// Triggers an early heartbeat, because somebody may have cancelled the run.
     poke: Notify,
-    /// The permit to be an active run. It is returned while the run waits.
+    /// The run's concurrency permit. The run releases it while it waits.
     turn: Mutex<Option<OwnedSemaphorePermit>>,
 }
 

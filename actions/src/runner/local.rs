@@ -1,7 +1,7 @@
 //! Executes scripts in the sandbox, and sends messages to people. Repeating them does no harm.
 
 use super::outside::kept;
-use crate::runner::attempt::{Attempt, Taken};
+use crate::runner::attempt::{Attempt, StepResult};
 use crate::runner::hold::Result;
 use crate::script;
 use ledger::{Phase, RunMessage};
@@ -10,27 +10,27 @@ use serde_json::{Value, json};
 impl Attempt<'_> {
     /// Runs a program in the sandbox.
     /// Returns its output for later steps, either parsed from JSON or as a text.
-    pub async fn script(&self, command: &[String]) -> (Taken, Option<Value>) {
+    pub async fn script(&self, command: &[String]) -> (StepResult, Option<Value>) {
         let (ledger, actor) = (&self.runner.ledger, &self.request().ask.actor);
         let line = shell_words::join(command);
         match script::output(ledger, &self.runner.sandbox, actor, &line).await {
             Ok(output) => {
                 let output = output.trim();
                 let body = crate::json::read(output.as_bytes()).unwrap_or_else(|_| Value::from(output));
-                (Taken::Done, kept(json!({"headers": {}, "body": body})))
+                (StepResult::Done, kept(json!({"headers": {}, "body": body})))
             }
-            Err(error) => (Taken::Failed(error.to_string()), None),
+            Err(error) => (StepResult::Failed(error.to_string()), None),
         }
     }
 
     /// Posts a message in a chat room.
     /// If no room has this name, posts it in the room of the request.
     /// A run never fails because of a message.
-    pub async fn notify(&self, phase: Phase, index: u32, room: &str, text: &Value) -> Result<Taken> {
+    pub async fn notify(&self, phase: Phase, index: u32, room: &str, text: &Value) -> Result<StepResult> {
         let (ledger, request) = (&self.runner.ledger, self.request());
         let Some(place) = self.runner.rooms.get(room).or(request.ask.place.as_ref()) else {
             tracing::warn!(room, "a runbook writes to a chat room that is not configured");
-            return Ok(Taken::Done);
+            return Ok(StepResult::Done);
         };
         let text = match self.shown(text).await {
             Value::String(text) => text,
@@ -39,6 +39,6 @@ impl Attempt<'_> {
         let key = format!("told:{}:{}:{index}", self.claim.run.id, phase.as_str());
         let message = json!(RunMessage { told_by: request.id, text });
         self.hold.write(|| ledger.say(&key, place, None, &message)).await?;
-        Ok(Taken::Done)
+        Ok(StepResult::Done)
     }
 }

@@ -6,9 +6,9 @@ use super::step::EXEC;
 use crate::cluster::Cluster;
 use crate::objects::{masked, redact};
 use crate::outside::CallError;
-use crate::runner::attempt::{Attempt, Taken, pace};
+use crate::runner::attempt::{Attempt, StepResult, pace};
 use crate::runner::effect;
-use crate::runner::effect::Outcome;
+use crate::runner::effect::StepOutcome;
 use crate::runner::hold::{Exit, Result};
 use crate::secret::HIDDEN;
 use crate::{host, live};
@@ -69,7 +69,7 @@ impl<'a> Attempt<'a> {
     }
 
     /// Executes a step whose start is stored, and stores its outcome.
-    pub async fn outside(&mut self, phase: Phase, index: u32, step: &Step) -> Result<Taken> {
+    pub async fn outside(&mut self, phase: Phase, index: u32, step: &Step) -> Result<StepResult> {
         match step {
             Step::OnHost { at_once, .. } => Box::pin(self.on_hosts(index, *at_once)).await,
             step => {
@@ -86,8 +86,8 @@ impl<'a> Attempt<'a> {
                     step => Box::pin(self.call(phase, index, step)).await?,
                 };
                 let at = matches!(step, Step::Suspend { .. } | Step::Helm { .. }).then(Timestamp::now);
-                let is_visible = taken == Taken::Done && Box::pin(self.is_visible(phase, index)).await;
-                let done = Outcome { answer, at, is_visible, ..Outcome::default() };
+                let is_visible = taken == StepResult::Done && Box::pin(self.is_visible(phase, index)).await;
+                let done = StepOutcome { answer, at, is_visible, ..StepOutcome::default() };
                 self.store_taken(phase, index, &taken, done).await?;
                 Ok(taken)
             }
@@ -95,19 +95,19 @@ impl<'a> Attempt<'a> {
     }
 
     /// Calls a service. Returns its answer if later steps need it.
-    async fn call(&self, phase: Phase, index: u32, step: &Step) -> Result<(Taken, Option<Value>)> {
+    async fn call(&self, phase: Phase, index: u32, step: &Step) -> Result<(StepResult, Option<Value>)> {
         let Step::Http { method, address, body, answer } = step else {
-            return Ok((Taken::Failed("this version of Petrel cannot execute this step".into()), None));
+            return Ok((StepResult::Failed("this version of Petrel cannot execute this step".into()), None));
         };
         let can_repeat = matches!(method.as_str(), "GET" | "PUT");
         let mut may_have_happened = method != "GET" && self.is_left_over(phase, index);
         if may_have_happened && !can_repeat {
-            return Ok((Taken::Unknown(LEFT_OVER.into()), None));
+            return Ok((StepResult::Unknown(LEFT_OVER.into()), None));
         }
         let (Ok(method), Ok(Value::String(address))) =
             (method.parse::<Method>(), address.value(&LiveValues::new()))
         else {
-            return Ok((Taken::Failed(format!("{method} {address} is not possible")), None));
+            return Ok((StepResult::Failed(format!("{method} {address} is not possible")), None));
         };
         let give_up = Instant::now() + self.patience();
         let mut pace = pace();
@@ -120,7 +120,7 @@ impl<'a> Attempt<'a> {
             let (why, is_over) = match called {
                 Ok(given) => {
                     let kept = kept(json!({"headers": given.headers, "body": given.body}));
-                    return Ok((Taken::Done, kept.filter(|_| answer.is_some())));
+                    return Ok((StepResult::Done, kept.filter(|_| answer.is_some())));
                 }
                 Err(CallError::NotSent(why)) => (why, false),
                 Err(CallError::Failed(why)) => (why, true),
@@ -130,14 +130,15 @@ impl<'a> Attempt<'a> {
                 }
             };
             if is_over || Instant::now() >= give_up {
-                let taken = if may_have_happened { Taken::Unknown(why) } else { Taken::Failed(why) };
+                let taken =
+                    if may_have_happened { StepResult::Unknown(why) } else { StepResult::Failed(why) };
                 return Ok((taken, None));
             }
             if phase == Phase::Act
                 && !may_have_happened
                 && let Some(by) = self.hold.cancelled()
             {
-                return Ok((Taken::Cancelled(by), None));
+                return Ok((StepResult::Cancelled(by), None));
             }
             tracing::info!(step = index, why, "trying to call a service again");
             self.hold.pause(pace.next()).await?;
@@ -163,10 +164,10 @@ impl<'a> Attempt<'a> {
     /// Runs a command on a host.
     /// If the plan allows it, the commands of the next steps run at the same time.
     /// Returns the result of this step, and stores the results of all.
-    async fn on_hosts(&mut self, index: u32, at_once: u32) -> Result<Taken> {
+    async fn on_hosts(&mut self, index: u32, at_once: u32) -> Result<StepResult> {
         if self.is_left_over(Phase::Act, index) {
             self.end_left_over().await?;
-            return Ok(Taken::Unknown(LEFT_OVER.into()));
+            return Ok(StepResult::Unknown(LEFT_OVER.into()));
         }
         let commands = self.commands(index, at_once);
         for (next, ..) in &commands[1..] {
@@ -180,17 +181,18 @@ impl<'a> Attempt<'a> {
             runs.push(Box::pin(async move { (next, output(cluster, node, command, &key).await) }));
         }
         let mut runs = stream::iter(runs).buffer_unordered(HOSTS_AT_ONCE);
-        let (mut first, mut failures, mut is_unknown) = (Taken::Done, Vec::new(), false);
+        let (mut first, mut failures, mut is_unknown) = (StepResult::Done, Vec::new(), false);
         while let Some((next, ran)) = runs.next().await {
             let output = ran.as_ref().ok().map(|text| redact(text).chars().take(LONGEST_OUTPUT).collect());
             let taken = match ran {
-                Ok(_) => Taken::Done,
-                Err(CallError::Lost(why)) => Taken::Unknown(why),
-                Err(CallError::NotSent(why) | CallError::Failed(why)) => Taken::Failed(why),
+                Ok(_) => StepResult::Done,
+                Err(CallError::Lost(why)) => StepResult::Unknown(why),
+                Err(CallError::NotSent(why) | CallError::Failed(why)) => StepResult::Failed(why),
             };
-            is_unknown |= matches!(taken, Taken::Unknown(_));
+            is_unknown |= matches!(taken, StepResult::Unknown(_));
             failures.extend(taken.clone().trouble());
-            self.store_taken(Phase::Act, next, &taken, Outcome { output, ..Outcome::default() }).await?;
+            self.store_taken(Phase::Act, next, &taken, StepOutcome { output, ..StepOutcome::default() })
+                .await?;
             if next == index {
                 first = taken;
             }
@@ -215,7 +217,7 @@ impl<'a> Attempt<'a> {
             self.hold.ours()?;
             let key = effect::step_key(self.request(), Phase::Act, index);
             host::clean_up(&self.cluster, &node.name, &key).await;
-            self.finish(Phase::Act, index, StepState::Unknown, &Outcome::because(LEFT_OVER)).await?;
+            self.finish(Phase::Act, index, StepState::Unknown, &StepOutcome::because(LEFT_OVER)).await?;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 
 use crate::live;
 use crate::objects::masked;
-use crate::runner::attempt::{Attempt, Taken};
+use crate::runner::attempt::{Attempt, StepResult};
 use crate::runner::hold::{Exit, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
@@ -21,7 +21,7 @@ pub(super) const PEOPLE_DECIDE_WITHIN: SignedDuration = SignedDuration::from_hou
 const APPROVED: &str = "approved step";
 
 /// The parameters of a step that asks for approval.
-pub(super) struct Approval<'a> {
+pub(super) struct ApprovalStep<'a> {
     pub groups: &'a [String],
     pub show: &'a Value,
     pub within_s: u32,
@@ -83,9 +83,9 @@ impl Attempt<'_> {
     pub async fn approval(
         &self,
         index: u32,
-        step: Approval<'_>,
+        step: ApprovalStep<'_>,
         since: Timestamp,
-    ) -> Result<(Taken, Option<String>)> {
+    ) -> Result<(StepResult, Option<String>)> {
         let until = since + SignedDuration::from_secs(step.within_s.into());
         let asked = self.asked(index, since);
         let show = match asked.map(|question| &question.asks) {
@@ -99,18 +99,18 @@ impl Attempt<'_> {
             Some(given) if given.choice == RunChoice::Approve => {
                 let approvals = self.claim.answers.iter().filter(|given| given.choice == RunChoice::Approve);
                 let people: Vec<&str> = approvals.map(|given| given.person.0.as_str()).collect();
-                return Ok((Taken::Done, Some(format!("approved by {}", people.join(" and ")))));
+                return Ok((StepResult::Done, Some(format!("approved by {}", people.join(" and ")))));
             }
-            Some(given) => return Ok((Taken::Denied(messages::chosen("denied", &given)), None)),
+            Some(given) => return Ok((StepResult::Denied(messages::chosen("denied", &given)), None)),
             None => {}
         }
         if Timestamp::now() >= until {
-            return Ok((Taken::Failed("nobody approved it in time".into()), None));
+            return Ok((StepResult::Failed("nobody approved it in time".into()), None));
         }
         let progress = Some("the rest of the plan needs approval".into());
         let wait = RunWait::new("somebody approves the rest", since, until);
         let by = self.pause(RunWait { progress, question: Some(question), ..wait }).await?;
-        Ok((Taken::Cancelled(by), None))
+        Ok((StepResult::Cancelled(by), None))
     }
 
     /// Returns a value as people see it, with live values, but without secrets.
@@ -138,7 +138,7 @@ impl Attempt<'_> {
     /// Returns who may approve.
     /// If the step names no groups, these are the approvers of the request.
     /// Without approvers, everybody who may cancel the request can approve.
-    fn quorum(&self, step: &Approval<'_>) -> Quorum {
+    fn quorum(&self, step: &ApprovalStep<'_>) -> Quorum {
         let quorum = match &self.request().decision {
             Decision::Needs { quorum, .. } if step.groups.is_empty() => quorum.clone(),
             _ => Quorum {

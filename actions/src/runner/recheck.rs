@@ -2,9 +2,9 @@
 //! The approval has not expired, no freeze is active, and the plan is still the approved one.
 
 use crate::catalogue::{PlanContext, PlanError};
-use crate::policy::{Asked, Facts, refused_by};
-use crate::runner::attempt::{Attempt, pace, passes};
-use crate::runner::effect::Outcome;
+use crate::policy::{Facts, RequestFacts, refused_by};
+use crate::runner::attempt::{Attempt, is_transient, pace};
+use crate::runner::effect::StepOutcome;
 use crate::runner::hold::{Exit, Result};
 use crate::runner::{effect, messages};
 use crate::{catalogue, gate, gitops, helm, identity};
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 const COMPLIANCE_LASTS: SignedDuration = SignedDuration::from_mins(5);
 
 /// The result of the check before the first change.
-enum Before {
+enum Recheck {
     /// The approved plan is still valid. Contains the step's object, unless the step creates it.
     Holds(Option<Value>),
     /// The plan would be different now.
@@ -52,16 +52,16 @@ impl Attempt<'_> {
                 self.postpone(now).await?;
             }
             let trouble = match Box::pin(self.look_again(step)).await {
-                Ok(Before::Holds(seen)) => return Ok(seen),
-                Ok(Before::Differs(plan)) => {
+                Ok(Recheck::Holds(seen)) => return Ok(seen),
+                Ok(Recheck::Differs(plan)) => {
                     let intended = intended.then_some(index);
                     return Err(Box::pin(self.replan(&plan, intended, now)).await?);
                 }
-                Ok(Before::Newer) => {
+                Ok(Recheck::Newer) => {
                     tracing::warn!("a newer version of Petrel knows this action; leaving the run to it");
                     return Err(Exit::Lost);
                 }
-                Err(PlanError::Cluster(error)) if passes(&error) => error.to_string(),
+                Err(PlanError::Cluster(error)) if is_transient(&error) => error.to_string(),
                 Err(PlanError::Busy(why)) => why,
                 Err(error) => {
                     return Err(never(
@@ -93,14 +93,14 @@ impl Attempt<'_> {
 
     /// Checks whether the approved plan is still valid.
     /// If the object has not changed at all, it is. Otherwise plans again and compares the digests.
-    async fn look_again(&self, step: &Step) -> Result<Before, PlanError> {
+    async fn look_again(&self, step: &Step) -> Result<Recheck, PlanError> {
         let (request, plan) = (self.request(), self.plan());
         let seen = match (step, step.object()) {
             (Step::Create { .. }, _) | (_, None) => None,
             (_, Some(object)) => Some(self.cluster.get(object).await?),
         };
         if seen.as_ref().is_some_and(|seen| is_as_planned(plan, step, seen)) {
-            return Ok(Before::Holds(seen));
+            return Ok(Recheck::Holds(seen));
         }
         // Do not render a chart again, because it can contain random values.
         // Compare the approved manifests with the cluster, unless somebody has changed the release.
@@ -111,7 +111,7 @@ impl Attempt<'_> {
         {
             approved = Some(chart);
         }
-        let Some(action) = catalogue::action(&plan.action) else { return Ok(Before::Newer) };
+        let Some(action) = catalogue::action(&plan.action) else { return Ok(Recheck::Newer) };
         let policy = self.runner.policy.current();
         let context = PlanContext {
             action: action.name(),
@@ -130,10 +130,10 @@ impl Attempt<'_> {
         };
         let mut anew = action.plan(context).await?;
         if anew.has_digest(&request.digest, self.runner.ledger.keys()) {
-            return Ok(Before::Holds(seen));
+            return Ok(Recheck::Holds(seen));
         }
         gitops::warn(context.cluster, &mut anew).await;
-        Ok(Before::Differs(Box::new(anew)))
+        Ok(Recheck::Differs(Box::new(anew)))
     }
 
     /// Replaces the plan, because the cluster has changed before the first change.
@@ -143,7 +143,7 @@ impl Attempt<'_> {
         let (ledger, fence, request) = (&self.runner.ledger, self.hold.fence(), self.request());
         if let Some(index) = intended {
             let outcome =
-                Outcome::because("the target was changed by someone else between approval and action");
+                StepOutcome::because("the target was changed by someone else between approval and action");
             self.finish(Phase::Act, index, StepState::Failed, &outcome).await?;
         }
         // At a planned start, do not replace the plan. Nobody may be there to check it.
@@ -162,7 +162,7 @@ impl Attempt<'_> {
         let who = who.filter(|who| who.person == ask.person);
         let (mut decision, limits) = match &who {
             Some(who) => {
-                let asked = Asked { who, ask, cluster_labels, activity: &activity, now };
+                let asked = RequestFacts { who, ask, cluster_labels, activity: &activity, now };
                 let facts = Facts { asked, plan: &shown.plan };
                 (policy.decide(facts).decision, policy.concurrency_limits(facts))
             }

@@ -8,8 +8,8 @@ use super::question::PEOPLE_DECIDE_WITHIN;
 use super::undo::Undone;
 use crate::objects::redact;
 use crate::outside::CallError;
-use crate::runner::attempt::{Attempt, Taken, pace};
-use crate::runner::effect::Outcome;
+use crate::runner::attempt::{Attempt, StepResult, pace};
+use crate::runner::effect::StepOutcome;
 use crate::runner::hold::Result;
 use crate::runner::messages;
 use crate::words;
@@ -63,8 +63,8 @@ impl Attempt<'_> {
         let what = words::step(undo, &self.plan().target);
         let record = self.record(Phase::Undo, index);
         let taken = match record.map(|record| record.state) {
-            Some(StepState::Done | StepState::Skipped) => Taken::Done,
-            Some(StepState::Failed) => Taken::Failed(recorded_why(record)),
+            Some(StepState::Done | StepState::Skipped) => StepResult::Done,
+            Some(StepState::Failed) => StepResult::Failed(recorded_why(record)),
             Some(StepState::Intended) => Box::pin(self.outside(Phase::Undo, index, &known)).await?,
             Some(StepState::Unknown) => match self.chosen(Phase::Undo, index) {
                 Some(given) if given.choice == RunChoice::Undo => {
@@ -74,10 +74,10 @@ impl Attempt<'_> {
                 Some(given) => {
                     let why = messages::chosen(&format!("{what} was left out"), &given);
                     self.intend_outside(Phase::Undo, index).await?;
-                    self.finish(Phase::Undo, index, StepState::Failed, &Outcome::because(&why)).await?;
-                    Taken::Failed(why)
+                    self.finish(Phase::Undo, index, StepState::Failed, &StepOutcome::because(&why)).await?;
+                    StepResult::Failed(why)
                 }
-                None => Taken::Unknown(recorded_why(record)),
+                None => StepResult::Unknown(recorded_why(record)),
             },
             None => match Box::pin(self.compare(undo, &known)).await? {
                 Setting::Ours => {
@@ -96,13 +96,13 @@ impl Attempt<'_> {
                 Setting::Unclear(why) => {
                     self.begin_undo(because, begun).await?;
                     self.intend_outside(Phase::Undo, index).await?;
-                    self.finish(Phase::Undo, index, StepState::Unknown, &Outcome::because(&why)).await?;
-                    Taken::Unknown(why)
+                    self.finish(Phase::Undo, index, StepState::Unknown, &StepOutcome::because(&why)).await?;
+                    StepResult::Unknown(why)
                 }
             },
         };
         Ok(match taken {
-            Taken::Unknown(why) => Undone::Undecided(why),
+            StepResult::Unknown(why) => Undone::Undecided(why),
             taken => taken.trouble().map_or(Undone::Done, Undone::Refused),
         })
     }

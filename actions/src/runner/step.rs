@@ -1,13 +1,13 @@
 //! Executes one step: stores the intent, sends the change, reads it back, and stores the outcome.
 //! The module `effect` decides whether the object that was read contains the change.
 
-use super::effect::Reading;
+use super::effect::ChangeEvidence;
 use super::messages::EXPIRED;
 use crate::cluster::{Bounds, Cluster, ClusterError};
 use crate::live;
-use crate::runner::attempt::{Attempt, Taken, pace, passes};
+use crate::runner::attempt::{Attempt, StepResult, is_transient, pace};
 use crate::runner::effect;
-use crate::runner::effect::{Intent, Outcome};
+use crate::runner::effect::{Intent, StepOutcome};
 use crate::runner::hold::{Pace, Result};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, Phase, Step, filled, has_placeholder, placeholders};
@@ -20,14 +20,14 @@ use tokio::time::Instant;
 /// Limits for a command in a container or on a host. Compressing a large file takes time.
 pub(super) const EXEC: Bounds = Bounds { takes: Duration::from_secs(300), prints: 64 << 10 };
 
-/// The label of the signature in [`Outcome::unscaled`].
+/// The label of the signature in [`StepOutcome::unscaled`].
 pub(super) const UNSCALED: &str = "spec without replicas";
 
 /// How long after the end of the approval another worker may still make the first change.
 /// Another worker makes the first change only if the worker that began it has crashed.
 pub(super) const RESCUE_WITHIN: SignedDuration = SignedDuration::from_secs(60);
 
-struct Course<'a> {
+struct StepContext<'a> {
     phase: Phase,
     index: u32,
     step: &'a Step,
@@ -40,10 +40,10 @@ struct Course<'a> {
     expired: bool,
 }
 
-impl Course<'_> {
+impl StepContext<'_> {
     /// Returns the result of a step that was not completed in time.
-    fn given_up(&self, why: String) -> Taken {
-        if self.open { Taken::Unknown(why) } else { Taken::Failed(why) }
+    fn given_up(&self, why: String) -> StepResult {
+        if self.open { StepResult::Unknown(why) } else { StepResult::Failed(why) }
     }
 }
 
@@ -55,31 +55,32 @@ impl Attempt<'_> {
         index: u32,
         step: &Step,
         seen: Option<&Value>,
-    ) -> Result<Taken> {
-        let Some(object) = step.object() else { return Ok(Taken::Failed(NO_OBJECT.into())) };
+    ) -> Result<StepResult> {
+        let Some(object) = step.object() else { return Ok(StepResult::Failed(NO_OBJECT.into())) };
         let intent = Intent::new(effect::step_key(self.request(), phase, index), seen);
         self.hold.go_on()?;
         let intended_at = self.intend(phase, index, &intent).await?;
         let version = intent.resource_version.clone();
-        let course = Course { phase, index, step, object, intent, intended_at, open: false, expired: false };
+        let course =
+            StepContext { phase, index, step, object, intent, intended_at, open: false, expired: false };
         Box::pin(self.take(course, version, false)).await
     }
 
     /// Continues a step that an earlier worker began.
     /// Reads the object first, and sends the change only if it has not happened.
-    pub async fn rescue(&mut self, phase: Phase, index: u32, step: &Step) -> Result<Taken> {
-        let Some(object) = step.object() else { return Ok(Taken::Failed(NO_OBJECT.into())) };
+    pub async fn rescue(&mut self, phase: Phase, index: u32, step: &Step) -> Result<StepResult> {
+        let Some(object) = step.object() else { return Ok(StepResult::Failed(NO_OBJECT.into())) };
         let record = self.record(phase, index);
         let read = |intent: &Value| serde_json::from_value::<Intent>(intent.clone()).ok();
         let Some((intent, intended_at)) =
             record.and_then(|record| Some((read(&record.intent)?, record.intended_at)))
         else {
-            return Ok(Taken::Unknown("its stored intent cannot be read".into()));
+            return Ok(StepResult::Unknown("its stored intent cannot be read".into()));
         };
         tracing::info!(step = index, "an earlier worker began this step; reading back first");
         let is_first = phase == Phase::Act && !self.has_tried_a_change(index);
         let expired = is_first && Timestamp::now() >= self.claim.start_by + RESCUE_WITHIN;
-        let course = Course { phase, index, step, object, intent, intended_at, open: true, expired };
+        let course = StepContext { phase, index, step, object, intent, intended_at, open: true, expired };
         Box::pin(self.take(course, None, true)).await
     }
 
@@ -90,10 +91,10 @@ impl Attempt<'_> {
     )]
     async fn take(
         &mut self,
-        mut course: Course<'_>,
+        mut course: StepContext<'_>,
         mut version: Option<String>,
         mut read: bool,
-    ) -> Result<Taken> {
+    ) -> Result<StepResult> {
         let began = Instant::now();
         let give_up = began + self.patience();
         let mut pace = pace();
@@ -125,7 +126,7 @@ impl Attempt<'_> {
                         read = false;
                         continue;
                     }
-                    Err(error) if passes(&error) => error,
+                    Err(error) if is_transient(&error) => error,
                     Err(error) => break (refused(&course, &error), None),
                 }
             } else {
@@ -138,7 +139,7 @@ impl Attempt<'_> {
                     _ => send(&self.cluster, &step, &course.intent, version.as_deref()).await,
                 };
                 match sent {
-                    Ok(seen) => break (Taken::Done, seen),
+                    Ok(seen) => break (StepResult::Done, seen),
                     Err(error) => {
                         course.open |= matches!(error, ClusterError::Unreachable { .. });
                         // The object changed, already exists, or is gone. Read it to find out.
@@ -148,7 +149,7 @@ impl Attempt<'_> {
                                 | ClusterError::Conflict { .. }
                                 | ClusterError::NotFound { .. }
                         );
-                        if !read && !passes(&error) {
+                        if !read && !is_transient(&error) {
                             break (refused(&course, &error), None);
                         }
                         error
@@ -163,7 +164,7 @@ impl Attempt<'_> {
             let busy_object = matches!(error, ClusterError::Conflict { .. });
             self.hold.pause(if busy_object { busy.next() } else { pace.next() }).await?;
         };
-        let mut done = Outcome::done(&course.intent, seen.as_ref(), Timestamp::now());
+        let mut done = StepOutcome::done(&course.intent, seen.as_ref(), Timestamp::now());
         // Sign the spec only if the object was read before anybody else changed it.
         let written = seen.as_ref().filter(|seen| effect::generation(seen) == done.generation);
         let unscaled = written.and_then(effect::unscaled);
@@ -173,16 +174,18 @@ impl Attempt<'_> {
     }
 
     /// Interprets an object that was read back. `Ok` means that the change must be sent.
-    fn reading(&self, course: &Course<'_>, step: &Step, seen: Option<&Value>) -> Result<(), Taken> {
+    fn reading(&self, course: &StepContext<'_>, step: &Step, seen: Option<&Value>) -> Result<(), StepResult> {
         match effect::classify(step, &course.intent, seen, course.intended_at, Timestamp::now()) {
             // The pod does not show whether the command ran.
-            Reading::NotYet if course.expired && matches!(step, Step::Exec { .. }) => Err(Taken::Unknown(
-                "the approval expired before another worker could repeat the command".into(),
-            )),
-            Reading::NotYet if course.expired => Err(Taken::Failed(EXPIRED.into())),
-            Reading::NotYet => Ok(()),
-            Reading::Ours => Err(Taken::Done),
-            Reading::Overtaken => {
+            ChangeEvidence::NotYet if course.expired && matches!(step, Step::Exec { .. }) => {
+                Err(StepResult::Unknown(
+                    "the approval expired before another worker could repeat the command".into(),
+                ))
+            }
+            ChangeEvidence::NotYet if course.expired => Err(StepResult::Failed(EXPIRED.into())),
+            ChangeEvidence::NotYet => Ok(()),
+            ChangeEvidence::Ours => Err(StepResult::Done),
+            ChangeEvidence::Overtaken => {
                 let what = format!("{} {}", course.object.kind, course.object.name);
                 let moved = match (course.step, seen) {
                     (Step::Create { .. }, Some(_)) => {
@@ -197,9 +200,9 @@ impl Attempt<'_> {
                 // If another object has this name, no attempt of this step can have created it.
                 let ours_is_out = matches!(course.step, Step::Create { .. }) && seen.is_some();
                 Err(match (course.open, ours_is_out) {
-                    (_, true) => Taken::Failed(moved),
-                    (true, false) => Taken::Unknown(moved),
-                    (false, false) => Taken::Moved(moved),
+                    (_, true) => StepResult::Failed(moved),
+                    (true, false) => StepResult::Unknown(moved),
+                    (false, false) => StepResult::Moved(moved),
                 })
             }
         }
@@ -243,11 +246,11 @@ impl Attempt<'_> {
 }
 
 /// Returns the result after the cluster refused the change. An earlier attempt may have succeeded.
-fn refused(course: &Course<'_>, error: &ClusterError) -> Taken {
+fn refused(course: &StepContext<'_>, error: &ClusterError) -> StepResult {
     if course.open {
-        Taken::Unknown(format!("an earlier attempt got no answer, and this one was refused: {error}"))
+        StepResult::Unknown(format!("an earlier attempt got no answer, and this one was refused: {error}"))
     } else {
-        Taken::Failed(error.to_string())
+        StepResult::Failed(error.to_string())
     }
 }
 

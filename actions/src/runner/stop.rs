@@ -3,8 +3,8 @@
 use super::attempt::recorded_why;
 use super::condition::Holding;
 use super::live;
-use crate::runner::attempt::{Attempt, Seen, Taken, pace};
-use crate::runner::effect::Outcome;
+use crate::runner::attempt::{Attempt, ObjectState, StepResult, pace};
+use crate::runner::effect::StepOutcome;
 use crate::runner::hold::Result;
 use crate::{live as state, words};
 use jiff::{SignedDuration, Timestamp};
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 /// The result of the condition of an `on stop` block.
-enum Needed {
+enum IsCleanupNeeded {
     Yes,
     No,
     /// The condition cannot be evaluated, for this reason.
@@ -48,9 +48,11 @@ impl Attempt<'_> {
             let is_new = steps.iter().all(|(index, _)| self.record(Phase::Stop, *index).is_none());
             if let Some(when) = when.filter(|_| is_new) {
                 match Box::pin(self.needs(when)).await? {
-                    Needed::Yes => {}
-                    Needed::No => continue,
-                    Needed::Unclear(why) => return Ok(Some(format!("Cleanup was not possible: {why}"))),
+                    IsCleanupNeeded::Yes => {}
+                    IsCleanupNeeded::No => continue,
+                    IsCleanupNeeded::Unclear(why) => {
+                        return Ok(Some(format!("Cleanup was not possible: {why}")));
+                    }
                 }
             }
             for (index, step) in steps {
@@ -65,24 +67,24 @@ impl Attempt<'_> {
 
     /// Evaluates the condition of an `on stop` block with the live state.
     /// Waits while the cluster or a metric does not respond.
-    async fn needs(&self, when: &Formula) -> Result<Needed> {
+    async fn needs(&self, when: &Formula) -> Result<IsCleanupNeeded> {
         let give_up = Instant::now() + self.patience();
         let mut pace = pace();
         let when = match self.formula_with_answers(when) {
             Ok(when) => when,
-            Err(why) => return Ok(Needed::Unclear(why)),
+            Err(why) => return Ok(IsCleanupNeeded::Unclear(why)),
         };
         loop {
             let mut reads = BTreeSet::new();
             when.reads(&mut reads);
             let why = match when.value(&state::read(&self.cluster, reads).await) {
-                Ok(Value::Bool(true)) => return Ok(Needed::Yes),
-                Ok(Value::Bool(false)) => return Ok(Needed::No),
-                Ok(_) => return Ok(Needed::Unclear(format!("{when} is neither true nor false"))),
+                Ok(Value::Bool(true)) => return Ok(IsCleanupNeeded::Yes),
+                Ok(Value::Bool(false)) => return Ok(IsCleanupNeeded::No),
+                Ok(_) => return Ok(IsCleanupNeeded::Unclear(format!("{when} is neither true nor false"))),
                 Err(why) => why,
             };
             if Instant::now() >= give_up {
-                return Ok(Needed::Unclear(why));
+                return Ok(IsCleanupNeeded::Unclear(why));
             }
             self.hold.pause(pace.next()).await?;
         }
@@ -116,18 +118,18 @@ impl Attempt<'_> {
         Ok(taken.trouble())
     }
 
-    async fn clean_up_object(&mut self, index: u32, step: &Step) -> Result<Taken> {
+    async fn clean_up_object(&mut self, index: u32, step: &Step) -> Result<StepResult> {
         let give_up = Instant::now() + self.patience();
         let mut pace = pace();
         loop {
             let seen = match self.read(step).await? {
-                Seen::Object(seen) => seen,
+                ObjectState::Object(seen) => seen,
                 // The object may never have been created, so there is nothing to clean up.
-                Seen::Missing => return Ok(Taken::Done),
-                Seen::Unreadable(why) => return Ok(Taken::Failed(why)),
+                ObjectState::Missing => return Ok(StepResult::Done),
+                ObjectState::Unreadable(why) => return Ok(StepResult::Failed(why)),
             };
             match self.first_try(Phase::Stop, index, step, Some(&seen)).await? {
-                Taken::Moved(_) if Instant::now() < give_up => self.hold.pause(pace.next()).await?,
+                StepResult::Moved(_) if Instant::now() < give_up => self.hold.pause(pace.next()).await?,
                 taken => return Ok(taken),
             }
         }
@@ -138,7 +140,7 @@ impl Attempt<'_> {
         index: u32,
         conditions: &[Condition],
         within_s: u32,
-    ) -> Result<Taken> {
+    ) -> Result<StepResult> {
         let since = self.record(Phase::Stop, index).map_or_else(Timestamp::now, |record| record.intended_at);
         let until = since + SignedDuration::from_secs(within_s.into());
         let mut pace = pace();
@@ -146,15 +148,15 @@ impl Attempt<'_> {
             self.hold.go_on()?;
             let is_over = Timestamp::now() >= until;
             match live::look(&self.cluster, conditions, is_over).await {
-                Holding::Holds => break Taken::Done,
-                Holding::Fails(why) => break Taken::Failed(why),
+                Holding::Holds => break StepResult::Done,
+                Holding::Fails(why) => break StepResult::Failed(why),
                 Holding::Waiting(why) | Holding::Inconclusive(why) if is_over => {
-                    break Taken::Failed(format!("time is up: {why}"));
+                    break StepResult::Failed(format!("time is up: {why}"));
                 }
                 Holding::Waiting(_) | Holding::Inconclusive(_) => self.hold.pause(pace.next()).await?,
             }
         };
-        self.store_taken(Phase::Stop, index, &taken, Outcome::default()).await?;
+        self.store_taken(Phase::Stop, index, &taken, StepOutcome::default()).await?;
         Ok(taken)
     }
 }

@@ -4,7 +4,7 @@
 use super::step::RESCUE_WITHIN;
 use crate::cluster::ClusterError;
 use crate::gitops;
-use crate::runner::attempt::{Attempt, Seen, Taken, pace, passes};
+use crate::runner::attempt::{Attempt, ObjectState, StepResult, is_transient, pace};
 use crate::runner::hold::{Exit, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
@@ -15,13 +15,13 @@ impl Attempt<'_> {
     /// Pauses the tool, or resumes it in the undo phase.
     /// `owner` is the object that contains the tool's settings.
     /// The object shows which requests need the pause, so both can be repeated after a crash.
-    pub async fn suspend(&self, phase: Phase, owner: &ObjectRef) -> Result<Taken> {
+    pub async fn suspend(&self, phase: Phase, owner: &ObjectRef) -> Result<StepResult> {
         let (resumes, request) = (phase == Phase::Undo, self.request().id);
         let what = format!("{} {}", owner.kind, owner.name);
         if !resumes && Timestamp::now() >= self.claim.start_by + RESCUE_WITHIN {
             // An earlier worker may have paused the tool.
             // The result `Unknown` makes the run resume the tool.
-            return Ok(Taken::Unknown(messages::EXPIRED.into()));
+            return Ok(StepResult::Unknown(messages::EXPIRED.into()));
         }
         let give_up = Instant::now() + self.patience();
         let (mut pace, mut is_open) = (pace(), false);
@@ -33,10 +33,10 @@ impl Attempt<'_> {
                         true => gitops::resume(&seen, &owner.kind, request),
                         false => match gitops::pause(&seen, &owner.kind, request) {
                             Ok(body) => body,
-                            Err(why) => return Ok(Taken::Failed(why)),
+                            Err(why) => return Ok(StepResult::Failed(why)),
                         },
                     };
-                    let Some(mut body) = body else { return Ok(Taken::Done) };
+                    let Some(mut body) = body else { return Ok(StepResult::Done) };
                     body["metadata"]["resourceVersion"] = seen["metadata"]["resourceVersion"].clone();
                     let cluster = if resumes { Ok(self.cluster.clone()) } else { self.of_requester() };
                     let sent = match cluster {
@@ -44,23 +44,25 @@ impl Attempt<'_> {
                         Err(error) => Err(error),
                     };
                     match sent {
-                        Ok(_) => return Ok(Taken::Done),
+                        Ok(_) => return Ok(StepResult::Done),
                         Err(error) => error,
                     }
                 }
                 // The object no longer exists, so nothing is paused.
-                Err(ClusterError::NotFound { .. }) if resumes => return Ok(Taken::Done),
+                Err(ClusterError::NotFound { .. }) if resumes => return Ok(StepResult::Done),
                 Err(error) => error,
             };
             is_open |= matches!(error, ClusterError::Unreachable { .. });
-            if passes(&error) && Instant::now() < give_up {
+            if is_transient(&error) && Instant::now() < give_up {
                 self.hold.pause(pace.next()).await?;
                 continue;
             }
             return Ok(match (resumes, is_open) {
-                (true, _) => Taken::Failed(format!("{what} is still paused: {error}. Resume it by hand")),
-                (false, true) => Taken::Unknown(format!("{what} may be paused: {error}")),
-                (false, false) => Taken::Failed(format!("{what} cannot be paused: {error}")),
+                (true, _) => {
+                    StepResult::Failed(format!("{what} is still paused: {error}. Resume it by hand"))
+                }
+                (false, true) => StepResult::Unknown(format!("{what} may be paused: {error}")),
+                (false, false) => StepResult::Failed(format!("{what} cannot be paused: {error}")),
             });
         }
     }
@@ -92,12 +94,12 @@ impl Attempt<'_> {
         for step in &self.plan().steps {
             let Some(object) = step.object() else { continue };
             let ended = match self.read(step).await? {
-                Seen::Object(seen) => match self.reverted_by(object, &seen) {
+                ObjectState::Object(seen) => match self.reverted_by(object, &seen) {
                     Some(tool) => Ended::Failed(messages::reverted(tool)),
                     None => continue,
                 },
-                Seen::Missing => continue,
-                Seen::Unreadable(why) => Ended::Unknown(format!(
+                ObjectState::Missing => continue,
+                ObjectState::Unreadable(why) => Ended::Unknown(format!(
                     "the change was verified, but it is unknown whether it was reverted since: {why}"
                 )),
             };

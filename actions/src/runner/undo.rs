@@ -2,12 +2,12 @@
 
 use super::attempt::recorded_why;
 use super::condition;
-use super::condition::{Holding, Verified, Written};
+use super::condition::{Holding, LastWrites, Verified};
 use super::step::UNSCALED;
 use crate::gitops;
 use crate::objects::WORKLOADS;
-use crate::runner::attempt::{Attempt, Seen, Taken, pace};
-use crate::runner::effect::{Intent, Outcome};
+use crate::runner::attempt::{Attempt, ObjectState, StepResult, pace};
+use crate::runner::effect::{Intent, StepOutcome};
 use crate::runner::hold::{Exit, Result};
 use crate::runner::{effect, messages};
 use jiff::{SignedDuration, Timestamp};
@@ -112,14 +112,14 @@ impl Attempt<'_> {
         }
         let record = self.record(Phase::Undo, index);
         let taken = match record.map(|record| record.state) {
-            Some(StepState::Done | StepState::Skipped) => Taken::Done,
+            Some(StepState::Done | StepState::Skipped) => StepResult::Done,
             Some(StepState::Intended) if step.is_outside() => {
                 Box::pin(self.outside(Phase::Undo, index, step)).await?
             }
             Some(StepState::Intended) => Box::pin(self.rescue(Phase::Undo, index, step)).await?,
             // An earlier worker crashed after it stored the outcome, and before the run ended.
-            Some(StepState::Failed) => Taken::Failed(recorded_why(record)),
-            Some(StepState::Unknown) => Taken::Unknown(recorded_why(record)),
+            Some(StepState::Failed) => StepResult::Failed(recorded_why(record)),
+            Some(StepState::Unknown) => StepResult::Unknown(recorded_why(record)),
             // Resume a paused tool, even if others have changed something.
             None if step.is_outside() => {
                 self.begin_undo(because, begun).await?;
@@ -134,7 +134,7 @@ impl Attempt<'_> {
                             self.begin_undo(because, begun).await?;
                             match self.first_try(Phase::Undo, index, step, Some(&seen)).await? {
                                 // Somebody changed the object just now. Look again.
-                                Taken::Moved(_) => {
+                                StepResult::Moved(_) => {
                                     self.hold.pause(pace.next()).await?;
                                     continue;
                                 }
@@ -155,7 +155,7 @@ impl Attempt<'_> {
                         Now::Unclear(why) => Undone::Unknown(why),
                     };
                     if self.record(Phase::Undo, index).is_some() {
-                        let why = Outcome::because("the object was changed by someone else");
+                        let why = StepOutcome::because("the object was changed by someone else");
                         self.finish(Phase::Undo, index, StepState::Failed, &why).await?;
                     }
                     return Ok(ended);
@@ -163,7 +163,7 @@ impl Attempt<'_> {
             }
         };
         Ok(match taken {
-            Taken::Unknown(why) => Undone::Unknown(why),
+            StepResult::Unknown(why) => Undone::Unknown(why),
             taken => taken.trouble().map_or(Undone::Done, Undone::Refused),
         })
     }
@@ -182,10 +182,12 @@ impl Attempt<'_> {
         let what = name(step);
         let unclear = self.touches(object).any(|record| record.state == StepState::Unknown);
         let seen = match self.read(step).await? {
-            Seen::Object(seen) => seen,
-            Seen::Missing => return Ok(Now::Missing),
-            Seen::Unreadable(why) if unclear => return Ok(Now::Unclear(why)),
-            Seen::Unreadable(why) => return Ok(Now::Changed(format!("{what} cannot be read ({why})"))),
+            ObjectState::Object(seen) => seen,
+            ObjectState::Missing => return Ok(Now::Missing),
+            ObjectState::Unreadable(why) if unclear => return Ok(Now::Unclear(why)),
+            ObjectState::Unreadable(why) => {
+                return Ok(Now::Changed(format!("{what} cannot be read ({why})")));
+            }
         };
         if let Some(fault) = self.plan().fault() {
             // A drill restores only what it broke, whatever else has changed.
@@ -232,7 +234,7 @@ impl Attempt<'_> {
                 }
                 _ if effect::has_key(seen, &key) => {
                     let intent: Intent = serde_json::from_value(record.intent.clone()).ok()?;
-                    Some((key, Outcome::done(&intent, Some(seen), Timestamp::now())))
+                    Some((key, StepOutcome::done(&intent, Some(seen), Timestamp::now())))
                 }
                 _ => None,
             }
@@ -281,11 +283,11 @@ impl Attempt<'_> {
         self.plan().step(record.phase, record.index).unwrap_or(&Step::NoUndo)
     }
 
-    /// Returns the last changes of this run, to check an object's status. See [`Written`].
-    pub fn written(&self, object: &ObjectRef, now: Timestamp) -> Option<Written<'_>> {
+    /// Returns the last changes of this run, to check an object's status. See [`LastWrites`].
+    pub fn written(&self, object: &ObjectRef, now: Timestamp) -> Option<LastWrites<'_>> {
         let newest = self.touches(object).find(|record| record.state == StepState::Done);
         let exceeded = newest.and_then(|record| record.outcome.as_ref()?.get("exceeded")?.as_str());
-        Some(Written { ago_s: now.duration_since(self.last_change()?).as_secs(), exceeded })
+        Some(LastWrites { ago_s: now.duration_since(self.last_change()?).as_secs(), exceeded })
     }
 }
 

@@ -50,7 +50,7 @@ impl Attempt<'_> {
     ) -> Result<Verified> {
         let began = Instant::now();
         let mut pace = Pace::new(Duration::from_millis(100), Duration::from_secs(2));
-        let mut watched = Watched::default();
+        let mut watched = VerifyState::default();
         let (mut shown, mut shown_at) = ((String::new(), until), began);
         let (mut warnings, mut ask_at) = (Vec::new(), PODS_EVERY);
         loop {
@@ -118,7 +118,7 @@ impl Attempt<'_> {
     }
 
     /// Checks all conditions once, and returns the worst result. Reads each object only once.
-    async fn look(&self, conditions: &[Condition], watched: &mut Watched, elapsed: Duration) -> Holding {
+    async fn look(&self, conditions: &[Condition], watched: &mut VerifyState, elapsed: Duration) -> Holding {
         let mut read: Vec<(&ObjectRef, Result<Option<Value>, String>)> = Vec::new();
         let mut worst = Holding::Holds;
         // List the pods only from time to time. During a rollout, only lasting problems matter.
@@ -182,7 +182,7 @@ impl Attempt<'_> {
 
 /// The state that verification keeps between two checks.
 #[derive(Default)]
-struct Watched {
+struct VerifyState {
     sightings: Sightings,
     progress: Progress,
     /// True after a rollout has made progress, until the deadline is extended.

@@ -3,10 +3,10 @@
 
 use super::condition::{Holding, Verified};
 use super::live;
-use super::question::Approval;
+use super::question::ApprovalStep;
 use crate::objects::redact;
-use crate::runner::attempt::{Attempt, Taken};
-use crate::runner::effect::Outcome;
+use crate::runner::attempt::{Attempt, StepResult};
+use crate::runner::effect::StepOutcome;
 use crate::runner::hold::{Pace, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
@@ -19,7 +19,7 @@ const GRACE: SignedDuration = SignedDuration::from_secs(30);
 
 impl Attempt<'_> {
     /// Executes a step whose start is stored, and stores its outcome.
-    pub async fn resume(&mut self, index: u32, step: &Step) -> Result<Taken> {
+    pub async fn resume(&mut self, index: u32, step: &Step) -> Result<StepResult> {
         if step.is_outside() {
             return Box::pin(self.outside(Phase::Act, index, step)).await;
         }
@@ -30,28 +30,28 @@ impl Attempt<'_> {
                 (Box::pin(self.wait(index, conditions, since, until)).await?, None)
             }
             Step::Approve { groups, show, within_s } => {
-                self.approval(index, Approval { groups, show, within_s: *within_s }, since).await?
+                self.approval(index, ApprovalStep { groups, show, within_s: *within_s }, since).await?
             }
             Step::Drain { nodes, within_s } => {
                 let until = since + SignedDuration::from_secs((*within_s).into());
                 let taken = match self.of_requester() {
                     Ok(cluster) => self.drain(&cluster, nodes, until).await?,
-                    Err(error) => Taken::Failed(error.to_string()),
+                    Err(error) => StepResult::Failed(error.to_string()),
                 };
                 (taken, None)
             }
-            Step::Unblock { .. } | Step::NoUndo | Step::OnStop { .. } => (Taken::Done, None),
-            _ => (Taken::Failed("this version of Petrel cannot execute this step".into()), None),
+            Step::Unblock { .. } | Step::NoUndo | Step::OnStop { .. } => (StepResult::Done, None),
+            _ => (StepResult::Failed("this version of Petrel cannot execute this step".into()), None),
         };
         // If somebody ends a temporary change early, the step has not failed.
         let is_in_effect = self.plan().temporary_until(&self.records).is_some();
         let taken = match taken {
-            Taken::Cancelled(_) if is_in_effect => Taken::Done,
+            StepResult::Cancelled(_) if is_in_effect => StepResult::Done,
             taken => taken,
         };
-        let is_approval = taken == Taken::Done && matches!(step, Step::Approve { .. });
+        let is_approval = taken == StepResult::Done && matches!(step, Step::Approve { .. });
         let signature = is_approval.then(|| self.sign_approval(index));
-        let done = Outcome { why: note, signature, ..Outcome::default() };
+        let done = StepOutcome { why: note, signature, ..StepOutcome::default() };
         self.store_taken(Phase::Act, index, &taken, done).await?;
         Ok(taken)
     }
@@ -65,19 +65,19 @@ impl Attempt<'_> {
         conditions: &[Condition],
         since: Timestamp,
         until: Timestamp,
-    ) -> Result<Taken> {
+    ) -> Result<StepResult> {
         if !conditions.iter().all(|condition| matches!(condition, Condition::Live { .. })) {
             return Ok(match self.watch(conditions, until, true).await? {
-                Verified::Holds => Taken::Done,
-                Verified::Fails(why) => Taken::Failed(why),
-                Verified::Reverted(tool) => Taken::Failed(messages::reverted(tool)),
-                Verified::Cancelled(by) => Taken::Cancelled(by),
+                Verified::Holds => StepResult::Done,
+                Verified::Fails(why) => StepResult::Failed(why),
+                Verified::Reverted(tool) => StepResult::Failed(messages::reverted(tool)),
+                Verified::Cancelled(by) => StepResult::Cancelled(by),
             });
         }
         // Use the requester's permissions, so that they do not learn what only Petrel may read.
         let cluster = &match self.of_requester() {
             Ok(cluster) => cluster,
-            Err(error) => return Ok(Taken::Failed(error.to_string())),
+            Err(error) => return Ok(StepResult::Failed(error.to_string())),
         };
         // Many waits are short, so this worker waits at first. Longer waits need no worker.
         let in_place = self.runner.config.lease / 3;
@@ -86,15 +86,15 @@ impl Attempt<'_> {
         loop {
             self.hold.go_on()?;
             if let Some(by) = self.hold.cancelled() {
-                return Ok(Taken::Cancelled(by));
+                return Ok(StepResult::Cancelled(by));
             }
             let over = Timestamp::now() >= until;
             let line = match live::look(cluster, conditions, over).await {
-                Holding::Holds => return Ok(Taken::Done),
-                Holding::Fails(why) => return Ok(Taken::Failed(why)),
-                Holding::Waiting(why) if over => return Ok(Taken::Failed(format!("time is up: {why}"))),
+                Holding::Holds => return Ok(StepResult::Done),
+                Holding::Fails(why) => return Ok(StepResult::Failed(why)),
+                Holding::Waiting(why) if over => return Ok(StepResult::Failed(format!("time is up: {why}"))),
                 Holding::Inconclusive(why) if Timestamp::now() >= until + GRACE => {
-                    return Ok(Taken::Failed(format!("time is up, and the result is unclear: {why}")));
+                    return Ok(StepResult::Failed(format!("time is up, and the result is unclear: {why}")));
                 }
                 Holding::Waiting(line) | Holding::Inconclusive(line) => line,
             };
@@ -104,7 +104,7 @@ impl Attempt<'_> {
                 if let Some(watch) = &mut wait.watch {
                     live::count_from_now(cluster, &mut watch.conditions).await;
                 }
-                return Ok(Taken::Cancelled(self.pause(wait).await?));
+                return Ok(StepResult::Cancelled(self.pause(wait).await?));
             }
             let next = pace.next();
             let left = Duration::try_from(now.duration_until(until)).unwrap_or(next);

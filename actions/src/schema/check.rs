@@ -1,6 +1,6 @@
 //! Finds fields and values in manifests that the cluster does not accept.
 
-use super::{Found, Known, Schema};
+use super::{FieldLookup, Known, Schema};
 use crate::objects::listed;
 use crate::yaml::{Field, Node};
 use serde::Serialize;
@@ -29,7 +29,7 @@ pub fn check(file: &str, known: &Known) -> Vec<Problem> {
             return vec![Problem { line: error.marker().line(), text }];
         }
     };
-    let mut check = Check { file, problems: Vec::new() };
+    let mut check = ManifestChecker { file, problems: Vec::new() };
     for document in &documents {
         match document.get("items") {
             Some(Node::List(items)) if document.text("kind").is_some_and(|kind| kind.ends_with("List")) => {
@@ -41,12 +41,12 @@ pub fn check(file: &str, known: &Known) -> Vec<Problem> {
     check.problems
 }
 
-struct Check<'f> {
+struct ManifestChecker<'f> {
     file: &'f str,
     problems: Vec<Problem>,
 }
 
-impl Check<'_> {
+impl ManifestChecker<'_> {
     fn add(&mut self, line: usize, text: String) {
         self.problems.push(Problem { line, text });
     }
@@ -85,9 +85,9 @@ impl Check<'_> {
                 return;
             }
             match schema.field(name) {
-                Found::Known(below) => self.value(below, name, value, *line),
-                Found::Anything => {}
-                Found::Nothing => {
+                FieldLookup::Known(below) => self.value(below, name, value, *line),
+                FieldLookup::Anything => {}
+                FieldLookup::Nothing => {
                     let near = similar(name, schema.fields().map(|(name, _)| name));
                     self.add(*line, format!("there is no field {name} here{near}"));
                 }

@@ -1,7 +1,7 @@
 //! Suggests fields and values at the cursor in a manifest.
 //! The unfinished file is rarely valid YAML, so this module only uses its indentation.
 
-use super::{Found, Known, Schema, scalar};
+use super::{FieldLookup, Known, Schema, scalar};
 use serde::Serialize;
 
 /// Maximum number of suggestions.
@@ -40,8 +40,8 @@ pub fn complete(before: &str, after: &str, known: &Known, served: &[String]) -> 
             let around = object.and_then(|(_, schema)| below(schema, &cursor.above));
             match (around, cursor.value_of) {
                 (Some(around), Some(name)) => match around.field(name) {
-                    Found::Known(value) => values(value).into_iter().map(plain).collect(),
-                    Found::Anything | Found::Nothing => Vec::new(),
+                    FieldLookup::Known(value) => values(value).into_iter().map(plain).collect(),
+                    FieldLookup::Anything | FieldLookup::Nothing => Vec::new(),
                 },
                 (Some(around), None) => {
                     let fields = around.fields().filter(|(name, _)| !cursor.beside.contains(name));
@@ -69,9 +69,9 @@ pub fn complete(before: &str, after: &str, known: &Known, served: &[String]) -> 
 /// Returns the schema of the object or list item at a path of fields.
 fn below<'s>(object: Schema<'s>, fields: &[&str]) -> Option<Schema<'s>> {
     fields.iter().try_fold(object, |schema, name| match schema.field(name) {
-        Found::Known(field) if field.kind() == "array" => Some(field.item()),
-        Found::Known(field) => Some(field),
-        Found::Anything | Found::Nothing => None,
+        FieldLookup::Known(field) if field.kind() == "array" => Some(field.item()),
+        FieldLookup::Known(field) => Some(field),
+        FieldLookup::Anything | FieldLookup::Nothing => None,
     })
 }
 
@@ -107,7 +107,7 @@ impl<'t> Cursor<'t> {
         let before = before.rsplit("\n---").next().unwrap_or_default();
         let after = after.split("\n---").next().unwrap_or_default();
         let (earlier, line) = before.rsplit_once('\n').unwrap_or(("", before));
-        let mut lines: Vec<Line<'_>> = Vec::new();
+        let mut lines: Vec<ManifestLine<'_>> = Vec::new();
         // The column of a field with a text of several lines.
         let mut text_of = None;
         for text in earlier.lines().chain([line]) {
@@ -115,7 +115,7 @@ impl<'t> Cursor<'t> {
             if text_of.is_some_and(is_inside) {
                 continue;
             }
-            let line = Line::read(text);
+            let line = ManifestLine::read(text);
             text_of = line.value.starts_with(['|', '>']).then_some(line.column);
             lines.push(line);
         }
@@ -123,7 +123,7 @@ impl<'t> Cursor<'t> {
             return None;
         }
         let here = lines.pop()?;
-        let later: Vec<Line<'_>> = after.lines().skip(1).map(Line::read).collect();
+        let later: Vec<ManifestLine<'_>> = after.lines().skip(1).map(ManifestLine::read).collect();
         let top = |wanted: &str| {
             let mut all = lines.iter().chain(&later).chain([&here]);
             let found = all.find(|line| line.column == 0 && line.name == Some(wanted));
@@ -152,7 +152,7 @@ impl<'t> Cursor<'t> {
 }
 
 /// Returns the names of the fields that contain a line.
-fn above<'t>(lines: &[Line<'t>], here: &Line<'t>) -> Vec<&'t str> {
+fn above<'t>(lines: &[ManifestLine<'t>], here: &ManifestLine<'t>) -> Vec<&'t str> {
     // The columns and names of the open fields. A list item has no name.
     let mut open: Vec<(usize, Option<&str>)> = Vec::new();
     for (at, line) in lines.iter().chain([here]).enumerate() {
@@ -170,9 +170,13 @@ fn above<'t>(lines: &[Line<'t>], here: &Line<'t>) -> Vec<&'t str> {
 }
 
 /// Returns the other fields of the object to which a line belongs.
-fn beside<'t>(earlier: &[Line<'t>], later: &[Line<'t>], here: &Line<'t>) -> Vec<&'t str> {
+fn beside<'t>(
+    earlier: &[ManifestLine<'t>],
+    later: &[ManifestLine<'t>],
+    here: &ManifestLine<'t>,
+) -> Vec<&'t str> {
     let mut names = Vec::new();
-    let begins = |line: &Line<'_>| line.items.first().copied().unwrap_or(line.column);
+    let begins = |line: &ManifestLine<'_>| line.items.first().copied().unwrap_or(line.column);
     if here.items.is_empty() {
         for line in earlier.iter().rev().filter(|line| line.name.is_some()) {
             names.extend(line.name.filter(|_| line.column == here.column));
@@ -188,7 +192,7 @@ fn beside<'t>(earlier: &[Line<'t>], later: &[Line<'t>], here: &Line<'t>) -> Vec<
 }
 
 /// A parsed line of a manifest, such as `  - name: web`.
-struct Line<'t> {
+struct ManifestLine<'t> {
     /// The columns of the dashes in the line.
     items: Vec<usize>,
     /// The column of the field's name, or of the value if there is no name.
@@ -197,8 +201,8 @@ struct Line<'t> {
     value: &'t str,
 }
 
-impl<'t> Line<'t> {
-    fn read(line: &'t str) -> Line<'t> {
+impl<'t> ManifestLine<'t> {
+    fn read(line: &'t str) -> ManifestLine<'t> {
         let (mut items, mut text) = (Vec::new(), line.trim_start_matches(' '));
         while items.len() < DEEPEST
             && let Some(rest) = text.strip_prefix("- ").or_else(|| (text == "-").then_some(""))
@@ -209,10 +213,13 @@ impl<'t> Line<'t> {
         let column = line.len() - text.len();
         let field = text.split_once(':').filter(|(_, value)| value.is_empty() || value.starts_with(' '));
         match field.filter(|_| !text.starts_with('#')) {
-            Some((name, value)) => {
-                Line { items, column, name: Some(name.trim_matches(['"', '\''])), value: value.trim_start() }
-            }
-            None => Line { items, column, name: None, value: text },
+            Some((name, value)) => ManifestLine {
+                items,
+                column,
+                name: Some(name.trim_matches(['"', '\''])),
+                value: value.trim_start(),
+            },
+            None => ManifestLine { items, column, name: None, value: text },
         }
     }
 }
@@ -269,7 +276,7 @@ mod tests {
     #[test]
     fn a_line_with_a_million_dashes_is_read_quickly() {
         let dashes = "- ".repeat(1_000_000);
-        assert_eq!(Line::read(&dashes).items.len(), DEEPEST);
+        assert_eq!(ManifestLine::read(&dashes).items.len(), DEEPEST);
         assert_eq!(complete(&format!("{HEAD}{dashes}"), "", &known(), &[]), []);
     }
 

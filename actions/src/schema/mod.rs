@@ -47,7 +47,7 @@ impl Schemas {
     }
 
     /// Returns the kinds of an API version that people can apply.
-    /// The document also describes lists and options, which have no metadata of an object.
+    /// Skips lists and options, which have no object metadata.
     fn kinds<'s>(&'s self, api_version: &'s str) -> impl Iterator<Item = (&'s str, Schema<'s>)> {
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
         self.0.values().filter_map(move |schema| {
@@ -68,7 +68,7 @@ struct Schema<'s> {
 }
 
 /// The result of looking up a field in a schema.
-enum Found<'s> {
+enum FieldLookup<'s> {
     Known(Schema<'s>),
     /// The schema allows any field here.
     Anything,
@@ -111,13 +111,13 @@ impl<'s> Schema<'s> {
         fields.map(move |(name, field)| (name.as_str(), Schema::of(all, field)))
     }
 
-    fn field(&self, name: &str) -> Found<'s> {
+    fn field(&self, name: &str) -> FieldLookup<'s> {
         let (own, more) = (&self.own["properties"], &self.own["additionalProperties"]);
         match own.get(name).or(Some(more).filter(|more| more.is_object())) {
-            Some(field) => Found::Known(Schema::of(self.all, field)),
-            None if own.is_null() || *more == true => Found::Anything,
-            None if self.own["x-kubernetes-preserve-unknown-fields"] == true => Found::Anything,
-            None => Found::Nothing,
+            Some(field) => FieldLookup::Known(Schema::of(self.all, field)),
+            None if own.is_null() || *more == true => FieldLookup::Anything,
+            None if self.own["x-kubernetes-preserve-unknown-fields"] == true => FieldLookup::Anything,
+            None => FieldLookup::Nothing,
         }
     }
 }

@@ -245,7 +245,7 @@ pub fn after_flags(line: &str, found: &mut Vec<Range<usize>>) {
         let value = quote.map_or_else(|| plain(value, ends_word), |quote| until(value, quote));
         let is_prose = quote.is_none() && is_prose(value);
         if matches!(name, "-u" | "--user") {
-            // Two numbers are the ids of a user and a group.
+            // In `--user 1000:1000`, the second number is a group id, not a password.
             let is_password =
                 |text: &&str| !text.bytes().all(|byte| byte.is_ascii_digit()) && !is_no_secret(text);
             let password = value.split_once(':').map(|(_, password)| password).filter(is_password);

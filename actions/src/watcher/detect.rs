@@ -3,7 +3,7 @@
 use super::problem::{ObjectKey, ObjectKind, Problem, ProblemKey, ProblemKind, Sighting, controller_name};
 use crate::objects::{controller, event_time, redact};
 use crate::owner;
-use crate::owner::Home;
+use crate::owner::PodPlacement;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
@@ -118,7 +118,7 @@ pub(super) fn in_warning(warning: &Value, now: Timestamp) -> Option<Sighting> {
     let message = clean(text(warning, "/message"));
     let delay = if kind == ProblemKind::Evicted { SignedDuration::ZERO } else { RETRIES };
     Some(Sighting {
-        problem: Problem { key, since: warned_at, message, home: Home { workload, node } },
+        problem: Problem { key, since: warned_at, message, home: PodPlacement { workload, node } },
         report_at: now.saturating_add(delay).unwrap_or(Timestamp::MAX),
         expires_at: Some(warned_at.saturating_add(kind.expiry()).unwrap_or(Timestamp::MAX)),
     })
@@ -150,7 +150,7 @@ pub(super) fn recoveries(pod: &Value, now: Timestamp) -> Vec<Recovery> {
 fn problem(object: &Value, kind: ProblemKind, part: &str, message: &str, since: Timestamp) -> Problem {
     let name = text(object, "/metadata/name");
     let home = match kind.is_of_node() {
-        true => Home { workload: None, node: Some(name.to_string()) },
+        true => PodPlacement { workload: None, node: Some(name.to_string()) },
         false => owner::home(object),
     };
     let key = ProblemKey {

@@ -18,7 +18,7 @@ pub use detect::CONTROLLERS;
 pub use facts::CONTACTS;
 pub use feed::Feed;
 pub use problem::{Problem, ProblemKey, ProblemKind};
-pub use tracker::Change;
+pub use tracker::ProblemChange;
 
 use crate::{cluster::*, objects::controller, owner};
 use futures::stream::BoxStream;
@@ -65,12 +65,12 @@ const PAGE: u32 = 500;
 const PAGE_OF_CONFIG_MAPS: u32 = 50;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Watched {
+enum WatchedKind {
     Objects(&'static Kind),
     Events,
 }
 
-type Message = (Watched, watcher::Result<watcher::Event<DynamicObject>>);
+type Message = (WatchedKind, watcher::Result<watcher::Event<DynamicObject>>);
 
 /// Returns the Kubernetes permissions that watching needs.
 pub fn rights() -> Vec<Right> {
@@ -97,9 +97,9 @@ pub fn unwatched(cluster: &str, object: &Value, keys: &Keys) -> Option<SeenObjec
 
 /// Changes that a watcher has seen.
 #[derive(Debug, Default)]
-pub struct News {
+pub struct WatchUpdate {
     /// Problems that began or ended.
-    pub problems: Vec<Change>,
+    pub problems: Vec<ProblemChange>,
     /// Changed objects, for [`ledger::Ledger::store_inventory`].
     pub inventory: SeenObjects,
     /// New events, for [`ledger::Ledger::store_cluster_events`].
@@ -137,7 +137,7 @@ impl Watcher {
         keys: Keys,
     ) -> Result<Watcher, ClusterError> {
         let client = cluster.watcher().await?;
-        let watch = |kind: &Kind, watched: Watched| {
+        let watch = |kind: &Kind, watched: WatchedKind| {
             let version = kind.api_version.rsplit('/').next().unwrap_or_default();
             let name = GroupVersionKind::gvk(kind.group(), version, kind.kind);
             let resource = ApiResource::from_gvk_with_plural(&name, kind.plural);
@@ -148,9 +148,9 @@ impl Watcher {
         };
         let (pods, others): (Vec<_>, Vec<_>) = kinds().partition(|kind| kind.kind == "Pod");
         let pods =
-            stream::select_all(pods.into_iter().map(|kind| watch(kind, Watched::Objects(kind)))).boxed();
-        let events = by_word("Event").map(|kind| watch(kind, Watched::Events));
-        let others = others.into_iter().map(|kind| watch(kind, Watched::Objects(kind)));
+            stream::select_all(pods.into_iter().map(|kind| watch(kind, WatchedKind::Objects(kind)))).boxed();
+        let events = by_word("Event").map(|kind| watch(kind, WatchedKind::Events));
+        let others = others.into_iter().map(|kind| watch(kind, WatchedKind::Objects(kind)));
         let messages = stream::select_all(others.chain(events)).boxed();
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -169,7 +169,7 @@ impl Watcher {
     }
 
     /// Waits for changes, at most a second. Cancel safe: dropping the future loses no changes.
-    pub async fn next(&mut self) -> News {
+    pub async fn next(&mut self) -> WatchUpdate {
         loop {
             let mut is_due = false;
             let problems = tokio::select! {
@@ -186,7 +186,7 @@ impl Watcher {
             }
             if is_due || !problems.is_empty() || self.inventory.is_full() {
                 let events = if is_due { self.feed.take(Timestamp::now()) } else { Vec::new() };
-                return News { problems, inventory: self.inventory.take(), events };
+                return WatchUpdate { problems, inventory: self.inventory.take(), events };
             }
         }
     }
@@ -200,13 +200,13 @@ impl Watcher {
         kinds().all(is_known).then(|| self.refused.iter().map(|plural| plural.to_string()).collect())
     }
 
-    fn handle(&mut self, (watched, message): Message, now: Timestamp) -> Vec<Change> {
+    fn handle(&mut self, (watched, message): Message, now: Timestamp) -> Vec<ProblemChange> {
         let what = match watched {
-            Watched::Objects(kind) => kind.plural,
-            Watched::Events => "events",
+            WatchedKind::Objects(kind) => kind.plural,
+            WatchedKind::Events => "events",
         };
         let is_listed = matches!(message, Ok(watcher::Event::InitDone) | Err(_));
-        self.has_events |= is_listed && watched == Watched::Events;
+        self.has_events |= is_listed && watched == WatchedKind::Events;
         let event = match message {
             Ok(event) => event,
             Err(error) => {
@@ -231,8 +231,8 @@ impl Watcher {
             tracing::info!(cluster = self.cluster, what, "watching these objects works again");
         }
         match watched {
-            Watched::Objects(kind) => self.handle_object(kind, event, now),
-            Watched::Events => self.handle_event(event, now),
+            WatchedKind::Objects(kind) => self.handle_object(kind, event, now),
+            WatchedKind::Events => self.handle_event(event, now),
         }
     }
 
@@ -241,7 +241,7 @@ impl Watcher {
         kind: &'static Kind,
         event: watcher::Event<DynamicObject>,
         now: Timestamp,
-    ) -> Vec<Change> {
+    ) -> Vec<ProblemChange> {
         // Petrel looks for problems only in these kinds.
         let sick = match kind.kind {
             "Pod" => Some(ObjectKind::Pod),
@@ -284,7 +284,7 @@ impl Watcher {
 
     /// Handles a Kubernetes event.
     /// Kubernetes deletes events after an hour, so a deletion does not end a problem.
-    fn handle_event(&mut self, event: watcher::Event<DynamicObject>, now: Timestamp) -> Vec<Change> {
+    fn handle_event(&mut self, event: watcher::Event<DynamicObject>, now: Timestamp) -> Vec<ProblemChange> {
         let event = match event {
             watcher::Event::InitApply(event) | watcher::Event::Apply(event) => event,
             watcher::Event::Delete(event) => {

@@ -1,6 +1,6 @@
 //! Problems of objects in a cluster.
 
-use crate::owner::Home;
+use crate::owner::PodPlacement;
 use jiff::{SignedDuration, Timestamp};
 
 /// The kind of a problem. Healing rules match its name: `on event "CrashLoopBackOff"`.
@@ -120,7 +120,7 @@ pub struct Problem {
     /// The text from Kubernetes.
     pub message: String,
     /// The workload and the node to which the object belongs.
-    pub home: Home,
+    pub home: PodPlacement,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

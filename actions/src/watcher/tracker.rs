@@ -11,13 +11,13 @@ const MOST: usize = 5_000;
 const MAX_AGE: SignedDuration = SignedDuration::from_mins(2);
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Change {
+pub enum ProblemChange {
     Began(Problem),
     Ended(Problem),
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenProblem {
     problem: Problem,
     /// When to report the problem. `None` if it has been reported.
     report_at: Option<Timestamp>,
@@ -28,7 +28,7 @@ struct Open {
 
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
-    open: BTreeMap<ObjectKey, BTreeMap<ProblemKey, Open>>,
+    open: BTreeMap<ObjectKey, BTreeMap<ProblemKey, OpenProblem>>,
     count: usize,
     /// Objects that the current list has returned so far.
     listed: BTreeMap<ObjectKind, BTreeSet<ObjectKey>>,
@@ -45,12 +45,12 @@ impl Tracker {
             let needs_warning = problem.key.kind.is_only_in_warnings();
             let expires_at = needs_warning.then(|| expiry(&problem, now));
             let warned_at = needs_warning.then_some(problem.since);
-            tracker.put(Open { problem, report_at: None, expires_at, warned_at });
+            tracker.put(OpenProblem { problem, report_at: None, expires_at, warned_at });
         }
         tracker
     }
 
-    fn put(&mut self, open: Open) {
+    fn put(&mut self, open: OpenProblem) {
         let key = open.problem.key.clone();
         let replaced = self.open.entry(key.object_key()).or_default().insert(key, open);
         self.count += usize::from(replaced.is_none());
@@ -63,7 +63,7 @@ impl Tracker {
         object: &ObjectKey,
         sightings: Vec<Sighting>,
         now: Timestamp,
-    ) -> Vec<Change> {
+    ) -> Vec<ProblemChange> {
         let (mut changes, mut seen) = (Vec::new(), BTreeSet::new());
         for sighting in sightings {
             seen.insert(sighting.problem.key.clone());
@@ -85,7 +85,7 @@ impl Tracker {
     }
 
     /// Updates a single problem. Other problems of the same object stay as they are.
-    pub fn see_problem(&mut self, sighting: Sighting, now: Timestamp) -> Option<Change> {
+    pub fn see_problem(&mut self, sighting: Sighting, now: Timestamp) -> Option<ProblemChange> {
         let warned_at = sighting.warned_at();
         let Sighting { problem, report_at, expires_at } = sighting;
         let open = self.open.get_mut(&problem.key.object_key()).and_then(|open| open.get_mut(&problem.key));
@@ -103,23 +103,28 @@ impl Tracker {
             return None;
         }
         let report_at = (report_at > now).then_some(report_at);
-        let began = report_at.is_none().then(|| Change::Began(problem.clone()));
-        self.put(Open { problem, report_at, expires_at, warned_at });
+        let began = report_at.is_none().then(|| ProblemChange::Began(problem.clone()));
+        self.put(OpenProblem { problem, report_at, expires_at, warned_at });
         began
     }
 
     /// Ends problems of an object that works again.
     /// Only problems of the given kinds end, and only if their last warning is older than `at`.
-    pub fn recover(&mut self, object: &ObjectKey, kinds: &[ProblemKind], at: Timestamp) -> Vec<Change> {
+    pub fn recover(
+        &mut self,
+        object: &ObjectKey,
+        kinds: &[ProblemKind],
+        at: Timestamp,
+    ) -> Vec<ProblemChange> {
         if !self.open.contains_key(object) {
             return Vec::new();
         }
-        self.close(|key, Open { problem, warned_at, .. }| {
+        self.close(|key, OpenProblem { problem, warned_at, .. }| {
             key == object && kinds.contains(&problem.key.kind) && warned_at.is_some_and(|warned| warned < at)
         })
     }
 
-    pub fn delete_object(&mut self, object: &ObjectKey) -> Vec<Change> {
+    pub fn delete_object(&mut self, object: &ObjectKey) -> Vec<ProblemChange> {
         if self.open.contains_key(object) { self.close(|at, _| at == object) } else { Vec::new() }
     }
 
@@ -128,18 +133,18 @@ impl Tracker {
     }
 
     /// Ends a list. Objects that it did not contain have been deleted.
-    pub fn end_list(&mut self, kind: ObjectKind) -> Vec<Change> {
+    pub fn end_list(&mut self, kind: ObjectKind) -> Vec<ProblemChange> {
         let listed = self.listed.remove(&kind).unwrap_or_default();
         self.close(|object, _| object.kind == kind && !listed.contains(object))
     }
 
     /// Reports problems that are due, and ends expired ones.
-    pub fn tick(&mut self, now: Timestamp) -> Vec<Change> {
+    pub fn tick(&mut self, now: Timestamp) -> Vec<ProblemChange> {
         let mut changes = Vec::new();
         for open in self.open.values_mut().flat_map(BTreeMap::values_mut) {
             if open.report_at.is_some_and(|report_at| report_at <= now) {
                 open.report_at = None;
-                changes.push(Change::Began(open.problem.clone()));
+                changes.push(ProblemChange::Began(open.problem.clone()));
             }
         }
         changes.extend(self.close(|_, open| open.expires_at.is_some_and(|end| end <= now)));
@@ -147,13 +152,13 @@ impl Tracker {
     }
 
     /// Removes problems that have ended. Returns those that had been reported.
-    fn close(&mut self, has_ended: impl Fn(&ObjectKey, &Open) -> bool) -> Vec<Change> {
+    fn close(&mut self, has_ended: impl Fn(&ObjectKey, &OpenProblem) -> bool) -> Vec<ProblemChange> {
         let mut changes = Vec::new();
         self.open.retain(|object, problems| {
             problems.retain(|_, open| {
                 let ended = has_ended(object, open);
                 if ended && open.report_at.is_none() {
-                    changes.push(Change::Ended(open.problem.clone()));
+                    changes.push(ProblemChange::Ended(open.problem.clone()));
                 }
                 self.count -= usize::from(ended);
                 !ended
@@ -172,7 +177,7 @@ fn expiry(problem: &Problem, now: Timestamp) -> Timestamp {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::owner::Home;
+    use crate::owner::PodPlacement;
 
     fn at(second: i64) -> Timestamp {
         Timestamp::from_second(second).unwrap()
@@ -184,7 +189,7 @@ mod tests {
 
     fn sighting(kind: ProblemKind, name: &str, report_at: i64, expires_at: Option<i64>) -> Sighting {
         let key = ProblemKey { kind, namespace: "shop".into(), object: name.into(), part: "app".into() };
-        let home = Home { workload: None, node: None };
+        let home = PodPlacement { workload: None, node: None };
         let problem = Problem { key, since: at(0), message: String::new(), home };
         Sighting { problem, report_at: at(report_at), expires_at: expires_at.map(at) }
     }
@@ -199,10 +204,10 @@ mod tests {
     }
 
     /// Returns `+name` for a problem that began, and `-name` for one that ended.
-    fn names(changes: Vec<Change>) -> Vec<String> {
+    fn names(changes: Vec<ProblemChange>) -> Vec<String> {
         let name = |change| match change {
-            Change::Began(problem) => format!("+{}", problem.key.object),
-            Change::Ended(problem) => format!("-{}", problem.key.object),
+            ProblemChange::Began(problem) => format!("+{}", problem.key.object),
+            ProblemChange::Ended(problem) => format!("-{}", problem.key.object),
         };
         changes.into_iter().map(name).collect()
     }

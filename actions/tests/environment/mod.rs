@@ -3,7 +3,7 @@
 use actions::catalogue::{self, PlanContext, PlanError};
 use actions::cluster::{Bounds, Cluster, ClusterConfig, Clusters, Right, install_tls};
 use actions::query::{self, Answer, QueryContext, QueryError};
-use actions::rights::Needed;
+use actions::rights::NeededRights;
 use ledger::{Person, Plan, RequestId, Step, Target};
 use practice::{Practice, PracticeConfig};
 use serde_json::{Value, json};
@@ -177,7 +177,7 @@ pub fn with_rights(practice: &Practice, rights: &[Right]) -> String {
 
 /// Returns all permissions in the roles that Petrel generates.
 pub fn all_rights() -> Vec<Right> {
-    let rules = Needed::by_all().rules().into_iter().flatten();
+    let rules = NeededRights::by_all().rules().into_iter().flatten();
     let rights =
         rules.flat_map(|(resource, verbs)| verbs.into_keys().map(move |verb| Right { resource, verb }));
     rights.collect()

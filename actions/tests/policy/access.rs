@@ -53,7 +53,7 @@ fn a_change_requires_the_right_to_describe_its_target() {
     let explained = Case::new("console:eve", "restart").explained(&policy);
     assert!(explained.trace[0].contains("refuses describe"), "{explained:?}");
     let Decision::Refuse { reason, .. } = explained.decision else { panic!("{:?}", explained.decision) };
-    assert_eq!(reason, "You may not change what you may not describe. Ask sre.");
+    assert_eq!(reason, "To change this object, you need permission to describe it. Ask sre.");
 }
 
 #[test]

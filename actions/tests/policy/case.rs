@@ -1,6 +1,6 @@
 //! A sample request with everything that a decision depends on. Tests change single values.
 
-use actions::policy::{Asked, Explained, Facts, Policy, Who};
+use actions::policy::{Explained, Facts, Policy, RequestFacts, Who};
 use jiff::Timestamp;
 use ledger::{Activity, Actor, Ask, Decision, MaskedPlan, Person, Risk, Target, testing};
 use serde_json::{Value, json};
@@ -113,11 +113,11 @@ impl Case {
         self.asked(policy, |asked| policy.frozen_start(Facts { asked, plan: &self.plan }))
     }
 
-    fn asked<T>(&self, policy: &Policy, then: impl FnOnce(Asked<'_>) -> T) -> T {
+    fn asked<T>(&self, policy: &Policy, then: impl FnOnce(RequestFacts<'_>) -> T) -> T {
         let who = policy
             .who(&self.actor)
             .unwrap_or(Who { person: Person("stranger".to_string()), groups: Vec::new() });
-        then(Asked {
+        then(RequestFacts {
             who: &who,
             ask: &self.ask,
             cluster_labels: &self.labels,

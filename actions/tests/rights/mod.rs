@@ -11,7 +11,7 @@ use actions::{
     cluster::{Cluster, ClusterConfig, ClusterError, Clusters, KubernetesUser, Right},
     policy::Policy,
     query::{QueryError, queries},
-    rights::{Missing, Needed},
+    rights::{MissingRights, NeededRights},
 };
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -143,11 +143,12 @@ async fn a_missing_right_is_named_with_the_commands_that_need_it() {
         let mut rights = all_rights();
         rights.retain(|right| !without.contains(&right.to_string().as_str()));
         let cluster = environment.also(&with_rights(&environment.practice, &rights), 5);
-        Needed::by_all().missing(&cluster).await.unwrap()
+        NeededRights::by_all().missing(&cluster).await.unwrap()
     };
     assert_eq!(missing(&[]).await, []);
     let found = missing(&["create jobs.batch", "patch deployments.apps"]).await;
-    let words = |missing: &Missing| format!("{}: {}", missing.commands.join(" "), missing.rights.join(" "));
+    let words =
+        |missing: &MissingRights| format!("{}: {}", missing.commands.join(" "), missing.rights.join(" "));
     assert_eq!(
         found.iter().map(words).collect::<Vec<_>>(),
         [
@@ -170,11 +171,11 @@ async fn the_configuration_needs_rights_too() {
     config.hosts = vec![toml::from_str(host).unwrap()];
     config.endpoints = vec![toml::from_str(service).unwrap()];
     let cluster = Clusters::new(vec![config]).get("prod").unwrap();
-    let needed = Needed::by(&Policy::parse("policy.toml", "").unwrap(), &cluster);
+    let needed = NeededRights::by(&Policy::parse("policy.toml", "").unwrap(), &cluster);
     let rights = vec!["get the Secret logs/es-user".into()];
     assert_eq!(
         needed.missing(&cluster).await.unwrap(),
-        [Missing { commands: vec!["calls of services"], rights }]
+        [MissingRights { commands: vec!["calls of services"], rights }]
     );
     let roles = needed.manifest();
     for rule in [

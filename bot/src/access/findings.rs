@@ -5,7 +5,7 @@ use super::guard;
 use crate::app::App;
 use actions::policy::{Access, Who};
 use futures::{FutureExt, future::join_all};
-use heal::inspection::{Checked, Found, latest};
+use heal::inspection::{Checked, StoredFinding, latest};
 use jiff::Timestamp;
 use ledger::{Accepted, LedgerError, Target, event::Fingerprint};
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 const OF_CLUSTER: [&str; 3] = ["Cluster", "Endpoint", "API"];
 
 /// The query that policy must allow before a person may read a finding.
-pub fn access(cluster: &str, found: &Found) -> Access {
+pub fn access(cluster: &str, found: &StoredFinding) -> Access {
     Access::describe(&Target {
         cluster: cluster.into(),
         namespace: found.namespace.clone(),
@@ -53,15 +53,15 @@ impl App {
             accepted.into_iter().map(|one| (one.finding, one)).collect();
         // Many findings are about objects of the same kind in the same namespace.
         let all = results.iter().flat_map(|one| one.findings.iter().chain(&one.solved));
-        let key = |found: &Found| (access(cluster, found), found.kind.clone());
-        let groups: BTreeMap<(Access, String), &Found> =
+        let key = |found: &StoredFinding| (access(cluster, found), found.kind.clone());
+        let groups: BTreeMap<(Access, String), &StoredFinding> =
             all.flat_map(|group| &group.objects).map(|found| (key(found), found)).collect();
         let asked = groups.into_iter().map(|(key, found)| {
             let may = self.may_query(who, &key.0, now).is_ok();
             self.cluster_allows(who, cluster, found, now).map(move |allows| (key, may && allows)).boxed()
         });
         let may: BTreeMap<(Access, String), bool> = join_all(asked).await.into_iter().collect();
-        let is_readable = |found: &Found| may.get(&key(found)) == Some(&true);
+        let is_readable = |found: &StoredFinding| may.get(&key(found)) == Some(&true);
         let mut results: Vec<Checked> = results.iter().cloned().map(|one| one.only(is_readable)).collect();
         for found in results.iter_mut().flat_map(|one| &mut one.findings).flat_map(|group| &mut group.objects)
         {
@@ -70,7 +70,7 @@ impl App {
         Ok(results)
     }
 
-    async fn cluster_allows(&self, who: &Who, cluster: &str, found: &Found, now: Timestamp) -> bool {
+    async fn cluster_allows(&self, who: &Who, cluster: &str, found: &StoredFinding, now: Timestamp) -> bool {
         if !self.clusters.get(cluster).is_ok_and(|cluster| cluster.impersonates()) {
             return true;
         }

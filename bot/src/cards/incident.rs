@@ -7,7 +7,7 @@ use crate::{
         card::{Button, Card, PAST},
         draw, objective, picture, request,
     },
-    timeline::{self, Moment, Subject},
+    timeline::{self, Moment, TimelineSubject},
 };
 use actions::{objects::WORKLOADS, policy::Access};
 use jiff::Timestamp;
@@ -55,13 +55,14 @@ pub async fn incident(
 /// Returns buttons for the next step: the usual fixes if no rule is active, an investigation, and
 /// the page of the workload or node.
 fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: bool) -> Vec<Button> {
-    let subject = Subject::of_incident(&incident.group);
+    let subject = TimelineSubject::of_incident(&incident.group);
     let subject = subject.filter(|subject| app.clusters.get(&subject.cluster).is_ok());
     let is_open = incident.end.is_none();
     // Without a note, no worker has compared the incident with the rules yet.
     let has_no_rule = handling.course.is_none() && (handling.note.is_some() || handling.rests.is_some());
     let mut buttons = Vec::new();
-    if let Some(Subject { cluster, namespace: Some(namespace), object: Some((kind, name)) }) = &subject
+    if let Some(TimelineSubject { cluster, namespace: Some(namespace), object: Some((kind, name)) }) =
+        &subject
         && WORKLOADS.contains(&kind.as_str())
         && (is_open && has_no_rule)
     {

@@ -4,7 +4,7 @@ use super::{Button, Card, Tone, draw};
 use crate::access::{Guard, findings::access, guard};
 use actions::catalogue::{Action, action};
 use actions::inspection::UNAPPROVED;
-use heal::inspection::{Checked, Findings, Found};
+use heal::inspection::{Checked, Findings, StoredFinding};
 use ledger::event::Fingerprint;
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -13,14 +13,14 @@ const PROBLEMS: usize = 6;
 const OBJECTS: usize = 3;
 
 /// A problem with its objects, without objects for which somebody has accepted it.
-type Open<'a> = (&'a Findings, Vec<&'a Found>);
+type Open<'a> = (&'a Findings, Vec<&'a StoredFinding>);
 
 /// Returns the findings without accepted ones, most severe first.
 pub fn worst(results: &[Checked]) -> Vec<Open<'_>> {
     let groups = results.iter().flat_map(|one| &one.findings);
     let mut all: Vec<Open<'_>> = Vec::new();
     for group in groups {
-        let open: Vec<&Found> = group.objects.iter().filter(|one| one.accepted.is_none()).collect();
+        let open: Vec<&StoredFinding> = group.objects.iter().filter(|one| one.accepted.is_none()).collect();
         if !open.is_empty() {
             all.push((group, open));
         }
@@ -97,8 +97,11 @@ fn card(cluster: &str, results: &[Checked], all: Vec<Open<'_>>) -> Card {
 
 /// Lists affected objects, such as `shop/Deployment cart (1 pod), shop/Deployment web (1 pod), 3
 /// more`.
-fn places<'a>(open: &[&'a Found], detail: impl Fn(&'a Found) -> Option<&'a String>) -> String {
-    let place = |one: &'a Found| match detail(one) {
+fn places<'a>(
+    open: &[&'a StoredFinding],
+    detail: impl Fn(&'a StoredFinding) -> Option<&'a String>,
+) -> String {
+    let place = |one: &'a StoredFinding| match detail(one) {
         Some(detail) => format!("{} ({detail})", one.place()),
         None => one.place(),
     };
@@ -110,7 +113,7 @@ fn places<'a>(open: &[&'a Found], detail: impl Fn(&'a Found) -> Option<&'a Strin
 }
 
 /// Returns a button with the command that can fix a finding, if the command needs no further input.
-fn fix(cluster: &str, group: &Findings, one: &Found, at: usize) -> Option<Button> {
+fn fix(cluster: &str, group: &Findings, one: &StoredFinding, at: usize) -> Option<Button> {
     let command = match group.advice.action.as_deref()? {
         // `drift` shows the difference, with buttons to accept it or to restore the approved
         // version.

@@ -5,9 +5,8 @@ use crate::access::needs::wanted_votes;
 use crate::app::App;
 use crate::cards::card::{Button, Card};
 use crate::cards::{draw, objective, picture};
-use actions::policy::NEEDS_PULL_REQUEST;
 use jiff::Timestamp;
-use ledger::{Decision, RequestState, RequestView};
+use ledger::{RequestState, RequestView};
 
 /// Returns the card of [`request`] with its picture, if there is one.
 pub async fn with_picture(app: &App, view: &RequestView, now: Timestamp) -> Card {
@@ -38,8 +37,7 @@ fn belongs_into_manifests(view: &RequestView) -> bool {
     let request = &view.request;
     let is_unwanted =
         matches!(request.state, RequestState::Denied | RequestState::Expired | RequestState::Cancelled);
-    let is_sent_there = matches!(
-        &request.decision, Decision::Refuse { reason, .. } if reason.ends_with(NEEDS_PULL_REQUEST)
-    );
-    view.pull_request.is_none() && !is_unwanted && (request.plan.blast.in_manifests || is_sent_there)
+    view.pull_request.is_none()
+        && !is_unwanted
+        && (request.plan.blast.in_manifests || request.decision.needs_pull_request())
 }

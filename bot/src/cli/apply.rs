@@ -1,13 +1,13 @@
 //! `petrel apply -f FILE -c CLUSTER`: sends manifests through the API.
 
-use super::ask::Call;
+use super::ask::CallArgs;
 use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::json;
 use std::{fs, io, path::PathBuf, process::ExitCode};
 
 #[derive(Args)]
-pub struct Apply {
+pub struct ApplyArgs {
     /// A file with manifests, `-` for standard input; can be repeated
     #[arg(short, long = "file", required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
@@ -20,10 +20,10 @@ pub struct Apply {
     #[arg(long)]
     why: Option<String>,
     #[command(flatten)]
-    call: Call,
+    call: CallArgs,
 }
 
-impl Apply {
+impl ApplyArgs {
     pub async fn run(self) -> Result<ExitCode> {
         let mut texts = Vec::new();
         for file in &self.files {

@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, path::PathBuf, process::ExitCode, time::Duratio
 
 /// What people approve. A proof is valid only for exactly this.
 #[derive(Args)]
-struct Subject {
+struct ApprovalSubject {
     /// What people approve, such as "Deploy web 1.4"
     #[arg(long)]
     title: String,
@@ -29,7 +29,7 @@ struct Subject {
     labels: Vec<String>,
 }
 
-impl Subject {
+impl ApprovalSubject {
     fn labels(&self) -> Result<BTreeMap<String, String>> {
         let label = |label: &String| {
             let (name, value) = label.split_once('=').context("a label is NAME=VALUE")?;
@@ -40,9 +40,9 @@ impl Subject {
 }
 
 #[derive(Args)]
-pub struct Gate {
+pub struct GateArgs {
     #[command(flatten)]
-    subject: Subject,
+    subject: ApprovalSubject,
     /// The approval expires after this time [default: 1h]
     #[arg(long)]
     within: Option<String>,
@@ -55,28 +55,28 @@ pub struct Gate {
 }
 
 #[derive(Subcommand)]
-pub enum Approval {
+pub enum ApprovalCommand {
     /// Check a proof offline: that people have approved exactly this, and that it has not expired
-    Verify(Verify),
+    Verify(VerifyProofArgs),
     /// Print the public key for `verify`
     Key(Configured),
 }
 
 #[derive(Args)]
-pub struct Verify {
+pub struct VerifyProofArgs {
     /// The file with the proof that `petrel approve-gate` printed
     proof: PathBuf,
     /// The public key, 64 hex digits
     #[arg(long)]
     key: String,
     #[command(flatten)]
-    subject: Subject,
+    subject: ApprovalSubject,
 }
 
 /// Maximum number of failed calls in a row, one per second. Petrel may restart during the wait.
 const MOST_FAILURES: u32 = 120;
 
-impl Gate {
+impl GateArgs {
     /// Waits for the decision. If people approve, prints the proof and returns exit code 0,
     /// otherwise 1.
     pub async fn run(self) -> Result<ExitCode> {
@@ -117,11 +117,11 @@ impl Gate {
     }
 }
 
-impl Approval {
+impl ApprovalCommand {
     pub fn run(self) -> Result<ExitCode> {
         let verify = match self {
-            Approval::Verify(verify) => verify,
-            Approval::Key(configured) => {
+            ApprovalCommand::Verify(verify) => verify,
+            ApprovalCommand::Key(configured) => {
                 let config = configured.load_offline()?;
                 let audit = config.audit.context("the configuration has no [audit]")?;
                 let key = checkpoint::signing_key(&audit.signing_key_file)?;

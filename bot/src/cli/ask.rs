@@ -8,17 +8,17 @@ use serde_json::{Value, json};
 use std::{process::ExitCode, time::Duration};
 
 #[derive(Args)]
-pub struct Ask {
+pub struct AskArgs {
     /// The command as in chat, with or without quotes around it
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
     command: Vec<String>,
     #[command(flatten)]
-    call: Call,
+    call: CallArgs,
 }
 
 /// Options for sending a command.
 #[derive(Args)]
-pub struct Call {
+pub struct CallArgs {
     /// The address of Petrel
     #[arg(long, env = "PETREL_URL", default_value = "http://127.0.0.1:8420")]
     url: String,
@@ -35,7 +35,7 @@ pub struct Call {
 
 const POLL: Duration = Duration::from_millis(300);
 
-impl Ask {
+impl AskArgs {
     pub async fn run(self) -> Result<ExitCode> {
         let body = match self.command.as_slice() {
             [line] => json!({ "line": line }),
@@ -45,7 +45,7 @@ impl Ask {
     }
 }
 
-impl Call {
+impl CallArgs {
     /// Exit code 0: Petrel answered, or the request succeeded. Without `--wait`, an unfinished
     /// request counts as success. Exit code 1: the request did not succeed. Exit code 2: Petrel
     /// refused the command.

@@ -14,9 +14,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 #[derive(Subcommand)]
-pub enum Audit {
+pub enum AuditCommand {
     /// Check that nobody changed the audit log, and compare it with all checkpoints
-    Verify(Verify),
+    Verify(VerifyAuditArgs),
     /// Write the entries as JSON lines
     Export(Export),
     /// Write a signed checkpoint now
@@ -24,7 +24,7 @@ pub enum Audit {
 }
 
 #[derive(Args)]
-pub struct Verify {
+pub struct VerifyAuditArgs {
     #[command(flatten)]
     configured: Configured,
     /// Another checkpoint to compare with, besides those in [audit] checkpoint_dir
@@ -48,18 +48,18 @@ pub struct Export {
     out: Option<PathBuf>,
 }
 
-impl Audit {
+impl AuditCommand {
     /// Runs the subcommand. Returns an error exit code if somebody has changed the audit log.
     pub async fn run(self) -> Result<ExitCode> {
         match self {
-            Audit::Verify(verify) => verify.run().await,
-            Audit::Export(export) => export.run().await,
-            Audit::Checkpoint(configured) => sign(&configured).await,
+            AuditCommand::Verify(verify) => verify.run().await,
+            AuditCommand::Export(export) => export.run().await,
+            AuditCommand::Checkpoint(configured) => sign(&configured).await,
         }
     }
 }
 
-impl Verify {
+impl VerifyAuditArgs {
     async fn run(self) -> Result<ExitCode> {
         let config = self.configured.load_offline()?;
         let (checkpoints, keys) = self.trusted(&config)?;
@@ -232,7 +232,8 @@ mod tests {
         );
         let configured = || Configured { config: folder.path().join("petrel.toml") };
         let verify = async || {
-            let verify = Verify { configured: configured(), checkpoints: Vec::new(), keys: Vec::new() };
+            let verify =
+                VerifyAuditArgs { configured: configured(), checkpoints: Vec::new(), keys: Vec::new() };
             format!("{:?}", verify.run().await.unwrap())
         };
         let (old, new) = (TEST_KEY.to_string(), "1f".repeat(32));

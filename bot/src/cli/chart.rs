@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use std::{path::PathBuf, process::ExitCode};
 
 #[derive(Subcommand)]
-pub enum Chart {
+pub enum ChartCommand {
     /// Upload a packed chart for helm-install and helm-upgrade; Petrel deletes it after a day
     Push(Push),
 }
@@ -21,9 +21,9 @@ pub struct Push {
     url: String,
 }
 
-impl Chart {
+impl ChartCommand {
     pub async fn run(self) -> Result<ExitCode> {
-        let Chart::Push(Push { file, url }) = self;
+        let ChartCommand::Push(Push { file, url }) = self;
         let archive = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
         let answer = accepted(Api::new(&url)?.upload("/charts", archive).await?)?;
         print(&format!("{}\n", answer["chart"].as_str().unwrap_or_default()))?;

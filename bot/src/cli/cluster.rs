@@ -6,7 +6,7 @@ use crate::config::{CLUSTER_FILE, is_name};
 use actions::account;
 use actions::cluster::{ClusterConfig, Clusters};
 use actions::policy::{Policy, PolicyHandle};
-use actions::rights::{Missing, Needed};
+use actions::rights::{MissingRights, NeededRights};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -19,16 +19,16 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 #[derive(Subcommand)]
-pub enum Cluster {
+pub enum ClusterCommand {
     /// Create an account for Petrel in another cluster, and register the cluster; no restart is
     /// needed
-    Add(Add),
+    Add(AddArgs),
     /// Remove a cluster that `petrel cluster add` has registered
     Remove(Remove),
 }
 
 #[derive(Args)]
-pub struct Add {
+pub struct AddArgs {
     /// The name that people type after -c
     name: String,
     /// The cluster's context in your kubeconfig; you need the rights of an administrator there
@@ -47,7 +47,7 @@ pub struct Add {
     #[arg(long = "label", value_name = "NAME=VALUE", value_parser = label)]
     labels: Vec<(String, String)>,
     #[command(flatten)]
-    home: Home,
+    home: ConfigLocation,
 }
 
 #[derive(Args)]
@@ -58,12 +58,12 @@ pub struct Remove {
     #[arg(long)]
     context: Option<String>,
     #[command(flatten)]
-    home: Home,
+    home: ConfigLocation,
 }
 
 /// The location of Petrel's configuration.
 #[derive(Args)]
-struct Home {
+struct ConfigLocation {
     /// Your kubeconfig file, or several files
     #[arg(long, env = "KUBECONFIG", default_value = "~/.kube/config")]
     kubeconfig: PathBuf,
@@ -85,17 +85,17 @@ fn label(text: &str) -> Result<(String, String), String> {
     Ok((name.into(), value.into()))
 }
 
-impl Cluster {
+impl ClusterCommand {
     pub async fn run(self) -> Result<ExitCode> {
         match self {
-            Cluster::Add(add) => add.run().await?,
-            Cluster::Remove(remove) => remove.run().await?,
+            ClusterCommand::Add(add) => add.run().await?,
+            ClusterCommand::Remove(remove) => remove.run().await?,
         }
         Ok(ExitCode::SUCCESS)
     }
 }
 
-impl Add {
+impl AddArgs {
     async fn run(self) -> Result<()> {
         let (name, home) = (&self.name, &self.home);
         ensure!(is_name(name), "a cluster's name is lower-case letters, digits and dashes, at most 40");
@@ -157,7 +157,7 @@ fn files_of(name: &str) -> [String; 2] {
     [format!("{name}.kubeconfig"), format!("{name}{CLUSTER_FILE}")]
 }
 
-impl Home {
+impl ConfigLocation {
     fn reachable(&self, name: &str, context: &str) -> Result<ClusterConfig> {
         let files = match (self.kubeconfig.strip_prefix("~"), std::env::home_dir()) {
             (Ok(rest), Some(home)) => home.join(rest),
@@ -299,9 +299,9 @@ async fn report_rights(name: &str, credentials: &str) -> Result<()> {
     let file = folder.with_extension("kubeconfig");
     write(&file, credentials)?;
     let cluster = Clusters::new(vec![reachable(name, &file, None)?]).get(name)?;
-    let missing = Needed::by_all().missing(&cluster).await;
+    let missing = NeededRights::by_all().missing(&cluster).await;
     let _ = fs::remove_file(&file);
-    for Missing { commands, rights } in missing.context("cannot sign in with the new account")? {
+    for MissingRights { commands, rights } in missing.context("cannot sign in with the new account")? {
         println!("not allowed to {}, so these do not work: {}", rights.join(", "), commands.join(", "));
     }
     Ok(())

@@ -3,7 +3,7 @@
 
 use super::api::{Api, accepted};
 use super::output::{explain, print};
-use crate::workers::drill::{Outcome, Report, Seconds};
+use crate::workers::drill::{DrillOutcome, Report, Seconds};
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use jiff::SignedDuration;
@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 #[derive(Subcommand)]
-pub enum Drill {
+pub enum DrillCommand {
     /// Run the drills in a file; fails if healing was slower than expected or than the last time
     Suite(Suite),
 }
@@ -31,16 +31,16 @@ pub struct Suite {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Plan {
+struct SuiteFile {
     cluster: String,
     namespace: Option<String>,
     #[serde(rename = "drill")]
-    drills: Vec<Entry>,
+    drills: Vec<SuiteDrill>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Entry {
+struct SuiteDrill {
     fault: String,
     /// The target of the fault, such as `deploy/cart` or `node/node-1`.
     target: String,
@@ -59,14 +59,15 @@ const BESIDES: Duration = Duration::from_secs(30 * 60);
 /// Factor and seconds by which healing may be slower than the last time.
 const SLOWER: (f64, f64) = (2.0, 10.0);
 
-impl Drill {
+impl DrillCommand {
     /// Runs the drills of the suite. Returns an error exit code if a drill did not meet its
     /// expectations.
     pub async fn run(self) -> Result<ExitCode> {
-        let Drill::Suite(Suite { file, url }) = self;
+        let DrillCommand::Suite(Suite { file, url }) = self;
         let text =
             std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
-        let plan: Plan = toml::from_str(&text).with_context(|| format!("cannot read {}", file.display()))?;
+        let plan: SuiteFile =
+            toml::from_str(&text).with_context(|| format!("cannot read {}", file.display()))?;
         for entry in &plan.drills {
             let known = Seconds::default().all().map(|(name, _)| name);
             if let Some(wrong) = entry.within.keys().find(|name| !known.contains(&name.as_str())) {
@@ -95,7 +96,7 @@ impl Drill {
     }
 }
 
-async fn run(api: &Api, plan: &Plan, entry: &Entry) -> Result<Report> {
+async fn run(api: &Api, plan: &SuiteFile, entry: &SuiteDrill) -> Result<Report> {
     let mut words = vec![
         "drill".to_string(),
         entry.fault.clone(),
@@ -118,7 +119,7 @@ async fn run(api: &Api, plan: &Plan, entry: &Entry) -> Result<Report> {
         let (status, report) = api.get(&format!("/drills/{id}")).await?;
         if status.is_success() {
             let report: Report = serde_json::from_value(report).context("cannot read the report")?;
-            if report.outcome != Outcome::UnderWay {
+            if report.outcome != DrillOutcome::UnderWay {
                 return Ok(report);
             }
         } else {
@@ -150,7 +151,7 @@ fn wrong(report: &Report, within: &BTreeMap<String, SignedDuration>) -> Vec<Stri
         }
     }
     if let Some(before) = report.healed_before {
-        match report.seconds.healed.filter(|_| report.outcome == Outcome::Healed) {
+        match report.seconds.healed.filter(|_| report.outcome == DrillOutcome::Healed) {
             None => wrong.push(format!("last time it was healed after {before:.1} s")),
             Some(took) if took > before * SLOWER.0 + SLOWER.1 => {
                 wrong.push(format!("healed after {took:.1} s; last time it took {before:.1} s"));
@@ -158,7 +159,7 @@ fn wrong(report: &Report, within: &BTreeMap<String, SignedDuration>) -> Vec<Stri
             Some(_) => {}
         }
     }
-    if matches!(report.outcome, Outcome::Failed | Outcome::CalledOff) {
+    if matches!(report.outcome, DrillOutcome::Failed | DrillOutcome::CalledOff) {
         wrong.push(report.sentence());
     }
     wrong
@@ -168,7 +169,7 @@ fn wrong(report: &Report, within: &BTreeMap<String, SignedDuration>) -> Vec<Stri
 mod tests {
     use super::*;
 
-    fn report(outcome: Outcome, healed: Option<f64>, healed_before: Option<f64>) -> Report {
+    fn report(outcome: DrillOutcome, healed: Option<f64>, healed_before: Option<f64>) -> Report {
         Report {
             request: ledger::RequestId::new(),
             fault: "crash-loop".into(),
@@ -188,14 +189,14 @@ mod tests {
     #[test]
     fn steps_that_are_late_missing_or_slower_than_before_are_reported() {
         let within = BTreeMap::from([("detected".to_string(), SignedDuration::from_secs(5))]);
-        let healed = |took, before| report(Outcome::Healed, Some(took), before);
+        let healed = |took, before| report(DrillOutcome::Healed, Some(took), before);
         assert_eq!(wrong(&healed(20.0, None), &within), [""; 0]);
         assert_eq!(wrong(&healed(20.0, Some(6.0)), &within), [""; 0], "not that much slower");
         assert_eq!(
             wrong(&healed(23.0, Some(6.0)), &within),
             ["healed after 23.0 s; last time it took 6.0 s"]
         );
-        let lost = report(Outcome::GivenBack, None, Some(6.0));
+        let lost = report(DrillOutcome::GivenBack, None, Some(6.0));
         assert_eq!(wrong(&lost, &within), ["last time it was healed after 6.0 s"]);
         let strict = BTreeMap::from([
             ("detected".to_string(), SignedDuration::from_secs(3)),
@@ -205,6 +206,6 @@ mod tests {
             wrong(&healed(20.0, None), &strict),
             ["detected after 4.0 s, not within 3 s", "it was not proposed"]
         );
-        assert!(!wrong(&report(Outcome::CalledOff, None, None), &BTreeMap::new()).is_empty());
+        assert!(!wrong(&report(DrillOutcome::CalledOff, None, None), &BTreeMap::new()).is_empty());
     }
 }

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use tokio_util::sync::CancellationToken;
 
 #[derive(Subcommand)]
-pub enum Policy {
+pub enum PolicyCommand {
     /// Plan a command and show the policy's decision, rule by rule; changes nothing and makes no
     /// request
     Explain(Explain),
@@ -31,11 +31,11 @@ pub struct Explain {
     actor: Actor,
 }
 
-impl Policy {
+impl PolicyCommand {
     /// Prints the explanation. Returns an error exit code if the policy refuses the command, or if
     /// there is no plan.
     pub async fn run(self) -> Result<ExitCode> {
-        let Policy::Explain(explain) = self;
+        let PolicyCommand::Explain(explain) = self;
         let config = explain.configured.load_offline()?;
         let policy = PolicyHandle::load(&config.policy)?;
         let database = database::open_once(&config.database).await?;

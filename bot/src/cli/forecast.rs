@@ -23,7 +23,7 @@ use std::sync::{Mutex, PoisonError};
     FILE has the columns series_id, idx (or ts: RFC 3339 or Unix seconds) and value; an empty value is a gap.\n\
     The output has the columns series_id,step,mean,lo80,hi80,lo95,hi95; steps begin with 1."
 )]
-pub struct Forecast {
+pub struct ForecastArgs {
     /// The CSV file with the time series
     file: PathBuf,
     /// How many steps to forecast
@@ -66,13 +66,13 @@ fn picture(text: &str) -> Result<PathBuf, String> {
     }
 }
 
-struct Outcome {
+struct SeriesResult {
     name: String,
     series: Series,
     answer: Result<Answer, Refusal>,
 }
 
-impl Forecast {
+impl ForecastArgs {
     /// Writes the forecasts. Returns an error exit code if a series has no forecast.
     pub fn run(&self) -> Result<ExitCode> {
         let file = File::open(&self.file).with_context(|| format!("cannot open {}", self.file.display()))?;
@@ -92,7 +92,7 @@ impl Forecast {
         let outcomes = forecast_all(all, &options);
         self.write(&outcomes)?;
         let mut silent = 0;
-        for Outcome { name, answer, .. } in &outcomes {
+        for SeriesResult { name, answer, .. } in &outcomes {
             match answer {
                 Ok(_) => {}
                 Err(refusal @ Refusal::TooRandom { .. }) => {
@@ -110,7 +110,7 @@ impl Forecast {
         Ok(if silent == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
-    fn write(&self, outcomes: &[Outcome]) -> Result<()> {
+    fn write(&self, outcomes: &[SeriesResult]) -> Result<()> {
         match &self.out {
             Some(path) => {
                 let file = File::create(path).with_context(|| format!("cannot create {}", path.display()))?;
@@ -146,7 +146,7 @@ impl Forecast {
     }
 }
 
-impl Outcome {
+impl SeriesResult {
     /// Returns the forecast, even if it is unreliable.
     fn forecast(&self) -> Option<&Answer> {
         match &self.answer {
@@ -157,7 +157,7 @@ impl Outcome {
     }
 }
 
-fn draw(path: &Path, outcome: &Outcome, forecast: &Answer) -> Result<()> {
+fn draw(path: &Path, outcome: &SeriesResult, forecast: &Answer) -> Result<()> {
     let chart = Chart {
         title: &outcome.name,
         series: &outcome.series,
@@ -174,7 +174,7 @@ fn draw(path: &Path, outcome: &Outcome, forecast: &Answer) -> Result<()> {
 }
 
 /// Forecasts all series on all CPU cores. The results have the order of the file.
-fn forecast_all(all: Vec<(String, Series)>, options: &Options) -> Vec<Outcome> {
+fn forecast_all(all: Vec<(String, Series)>, options: &Options) -> Vec<SeriesResult> {
     let bar = ProgressBar::new(all.len() as u64);
     if let Ok(style) = ProgressStyle::with_template("{wide_bar} {pos}/{len} series, {eta} left") {
         bar.set_style(style);
@@ -200,11 +200,11 @@ fn forecast_all(all: Vec<(String, Series)>, options: &Options) -> Vec<Outcome> {
     let answers = answers.into_inner().unwrap_or_else(PoisonError::into_inner);
     all.into_iter()
         .zip(answers.into_iter().flatten())
-        .map(|((name, series), answer)| Outcome { name, series, answer })
+        .map(|((name, series), answer)| SeriesResult { name, series, answer })
         .collect()
 }
 
-fn table(out: &mut impl std::io::Write, outcomes: &[Outcome]) -> std::io::Result<()> {
+fn table(out: &mut impl std::io::Write, outcomes: &[SeriesResult]) -> std::io::Result<()> {
     writeln!(out, "series_id,step,mean,lo80,hi80,lo95,hi95")?;
     let mut line = String::new();
     for one in outcomes {

@@ -6,15 +6,15 @@ use clap::{Args, Subcommand};
 use heal::event::Event;
 use heal::intake::{self, Context, Scope};
 use heal::language::{format, parse};
-use heal::rules::{Answer, Known, Outcome, Past, RuleFile, Rules};
+use heal::rules::{ConditionResult, Outcome, Past, RuleFacts, RuleFile, Rules};
 use jiff::Timestamp;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 #[derive(Subcommand)]
-pub enum Heal {
+pub enum HealCommand {
     /// Check all *.heal files of a folder, as Petrel does when it loads them
-    Check(Check),
+    Check(CheckArgs),
     /// Format files
     Fmt(Fmt),
     /// Test the rules of a file with an event, and explain step by step why they apply or not.
@@ -26,7 +26,7 @@ pub enum Heal {
 }
 
 #[derive(Args)]
-pub struct Check {
+pub struct CheckArgs {
     /// A folder or a file
     path: PathBuf,
 }
@@ -69,23 +69,23 @@ fn outcome(text: &str) -> Result<Outcome, String> {
     }
 }
 
-impl Heal {
+impl HealCommand {
     /// Runs the subcommand. Returns an error exit code if a check fails, no tested rule applies, or
     /// a runbook fails.
     pub async fn run(self) -> Result<ExitCode> {
         match self {
-            Heal::Check(check) => check.run(),
-            Heal::Fmt(fmt) => fmt.run(),
-            Heal::Test(test) => match &test.event {
+            HealCommand::Check(check) => check.run(),
+            HealCommand::Fmt(fmt) => fmt.run(),
+            HealCommand::Test(test) => match &test.event {
                 Some(event) => test.run(event),
                 None => heal_test::run(&test.file).await,
             },
-            Heal::Replay(replay) => replay.run().await,
+            HealCommand::Replay(replay) => replay.run().await,
         }
     }
 }
 
-impl Check {
+impl CheckArgs {
     fn run(self) -> Result<ExitCode> {
         let files = rules::files(&self.path)?;
         let Some(rules) = rules::load(&files)? else { return Ok(ExitCode::FAILURE) };
@@ -152,15 +152,15 @@ impl Test {
     /// Applies the rules to the event and prints the reasons. Returns whether a rule applies.
     fn apply(&self, rules: &Rules, event: &Event) -> Result<bool> {
         print(&format!("{} \"{}\" about {}\n", event.origin.word(), event.name, event.subject))?;
-        let answers: Vec<Answer> = self
+        let answers: Vec<ConditionResult> = self
             .when
             .iter()
-            .map(|outcome| Answer { outcome: *outcome, why: "as given on the command line".into() })
+            .map(|outcome| ConditionResult { outcome: *outcome, why: "as given on the command line".into() })
             .collect();
         let past = Past::default();
         for rule in rules.all() {
             let known =
-                Known { answers: &answers, past: &past, replicas: self.replicas, now: Timestamp::now() };
+                RuleFacts { answers: &answers, past: &past, replicas: self.replicas, now: Timestamp::now() };
             let judgement = rule.judge(event, known);
             print(&judgement.to_string())?;
             if judgement.verdict != heal::rules::Verdict::Not {

@@ -92,7 +92,7 @@ pub async fn run(file: &Path) -> Result<ExitCode> {
 struct Simulation {
     app: App,
     tasks: TaskTracker,
-    database: database::Open,
+    database: database::OpenDatabase,
     cluster: Cluster,
     _practice: Child,
     _folder: tempfile::TempDir,

@@ -16,13 +16,13 @@ const POLL: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(600);
 
 #[derive(Args)]
-pub struct Login {
+pub struct LoginArgs {
     /// The address of Petrel
     #[arg(long, env = "PETREL_URL", default_value = "http://127.0.0.1:8420")]
     url: String,
 }
 
-impl Login {
+impl LoginArgs {
     pub async fn run(self) -> Result<ExitCode> {
         let base = self.url.trim_end_matches('/');
         let secret = new_secret();

@@ -56,46 +56,46 @@ enum Command {
     Migrate(Configured),
     /// Register clusters
     #[command(subcommand)]
-    Cluster(cluster::Cluster),
+    Cluster(cluster::ClusterCommand),
     /// Print the Kubernetes role for what the configuration and the policy allow, with reasons
     Rbac(rbac::Rbac),
     /// Send a command to a running Petrel; needs an API token in PETREL_TOKEN
-    Ask(ask::Ask),
+    Ask(ask::AskArgs),
     /// Ask a running Petrel to create or change objects; needs an API token in PETREL_TOKEN
-    Apply(apply::Apply),
+    Apply(apply::ApplyArgs),
     /// Let a pipeline wait until people approve; needs an API token in PETREL_TOKEN
-    ApproveGate(approval::Gate),
+    ApproveGate(approval::GateArgs),
     /// Verify proofs of approvals
     #[command(subcommand)]
-    Approval(approval::Approval),
+    Approval(approval::ApprovalCommand),
     /// Sign in this terminal as yourself; `petrel ask` and similar commands then need no token
-    Login(login::Login),
+    Login(login::LoginArgs),
     /// Serve AI agents over stdio, with the token of an [[agent]] in PETREL_TOKEN, or as yourself
     Mcp(mcp::Mcp),
     /// Upload Helm charts; needs an API token in PETREL_TOKEN
     #[command(subcommand)]
-    Chart(chart::Chart),
+    Chart(chart::ChartCommand),
     /// Verify, export or sign the audit log
     #[command(subcommand)]
-    Audit(audit::Audit),
+    Audit(audit::AuditCommand),
     /// Explain what the policy decides about a command
     #[command(subcommand)]
-    Policy(explain::Policy),
+    Policy(explain::PolicyCommand),
     /// Forecast time series from a CSV file
-    Forecast(forecast::Forecast),
+    Forecast(forecast::ForecastArgs),
     /// Check, format, test and replay healing rules and runbooks
     #[command(subcommand)]
-    Heal(heal::Heal),
+    Heal(heal::HealCommand),
     /// Write runbooks; needs an API token in PETREL_TOKEN
     #[command(subcommand)]
-    Runbook(runbook::Runbook),
+    Runbook(runbook::RunbookCommand),
     /// Follow the logs of this node and report findings of log rules
     Patrol(patrol::Patrol),
     /// Inject faults and check that they are healed; needs an API token in PETREL_TOKEN
     #[command(subcommand)]
-    Drill(drill::Drill),
+    Drill(drill::DrillCommand),
     /// Print the custom resource `Operation` and its webhooks for a cluster
-    Operations(operations::Operations),
+    Operations(operations::OperationsArgs),
     /// Translate the configuration of another tool
     #[command(subcommand)]
     Import(import::Import),

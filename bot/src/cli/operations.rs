@@ -10,7 +10,7 @@ use secrecy::ExposeSecret;
 use std::path::PathBuf;
 
 #[derive(Args)]
-pub struct Operations {
+pub struct OperationsArgs {
     /// A cluster from [operations] clusters
     cluster: String,
     /// The address of [operations] listen for the cluster's API server, such as
@@ -24,7 +24,7 @@ pub struct Operations {
     configured: Configured,
 }
 
-impl Operations {
+impl OperationsArgs {
     pub fn run(self) -> Result<()> {
         let config = self.configured.load()?;
         let operations = config.operations.context("the configuration has no [operations]")?;

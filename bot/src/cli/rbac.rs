@@ -1,7 +1,7 @@
 //! `petrel rbac` prints the Kubernetes role that Petrel needs in a cluster.
 
 use super::{configured::Configured, output::print};
-use actions::{cluster::Clusters, policy::PolicyHandle, rights::Needed};
+use actions::{cluster::Clusters, policy::PolicyHandle, rights::NeededRights};
 use anyhow::{Context, Result};
 use clap::Args;
 use heal::rules::RulesHandle;
@@ -28,6 +28,6 @@ impl Rbac {
              # petrel rbac {0} | kubectl --context YOUR_CONTEXT apply -f -\n",
             cluster.name()
         );
-        print(&format!("{head}{}", Needed::by(&policy, &cluster).manifest()))
+        print(&format!("{head}{}", NeededRights::by(&policy, &cluster).manifest()))
     }
 }

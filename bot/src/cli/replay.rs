@@ -11,7 +11,7 @@ use heal::incident::{Attempt, End, Handling, Incident, past};
 use heal::language::ast::Condition;
 use heal::language::parse_duration;
 use heal::react::condition;
-use heal::rules::{Answer, Known, Outcome, Proposed, Rules, Verdict};
+use heal::rules::{ConditionResult, Outcome, Proposed, RuleFacts, Rules, Verdict};
 use jiff::{SignedDuration, Timestamp};
 use ledger::Ledger;
 use std::{path::PathBuf, process::ExitCode, time::Duration};
@@ -176,7 +176,8 @@ async fn now(
         let answers = futures::future::join_all(asked).await;
         let past = past(&rule.title, &incident.group, attempts);
         // The number of replicas at the time of the incident is unknown.
-        let judgement = rule.judge(event, Known { answers: &answers, past: &past, replicas: None, now: at });
+        let judgement =
+            rule.judge(event, RuleFacts { answers: &answers, past: &past, replicas: None, now: at });
         match &judgement.verdict {
             Verdict::Not => {
                 let miss = judgement.looks.iter().find(|look| look.outcome == Outcome::No);
@@ -221,14 +222,14 @@ fn action(steps: &[Proposed]) -> String {
 
 /// Answers a condition for a time in the past. Only Prometheus keeps history; outputs of commands,
 /// logs and states of objects are not stored.
-async fn answer(clusters: &Clusters, condition: &Condition, event: &Event, at: Timestamp) -> Answer {
+async fn answer(clusters: &Clusters, condition: &Condition, event: &Event, at: Timestamp) -> ConditionResult {
     match condition {
         Condition::Promql { query, lasting, .. } => {
             let lasting = lasting.as_ref().map(|length| length.value);
             condition.answer(&condition::promql(clusters, &query.value, lasting, event, at).await)
         }
         Condition::Exec { .. } | Condition::Log { .. } | Condition::Status { .. } => {
-            Answer { outcome: Outcome::Unknown, why: "the past value is unknown".into() }
+            ConditionResult { outcome: Outcome::Unknown, why: "the past value is unknown".into() }
         }
     }
 }

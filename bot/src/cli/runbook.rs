@@ -7,13 +7,13 @@ use clap::{Args, Subcommand};
 use std::process::ExitCode;
 
 #[derive(Subcommand)]
-pub enum Runbook {
+pub enum RunbookCommand {
     /// Print a draft of a runbook, based on the changes that people made during an incident
-    Draft(Draft),
+    Draft(DraftArgs),
 }
 
 #[derive(Args)]
-pub struct Draft {
+pub struct DraftArgs {
     /// The id on the card of the incident
     incident: String,
     /// The address of Petrel
@@ -21,9 +21,9 @@ pub struct Draft {
     url: String,
 }
 
-impl Runbook {
+impl RunbookCommand {
     pub async fn run(self) -> Result<ExitCode> {
-        let Runbook::Draft(Draft { incident, url }) = self;
+        let RunbookCommand::Draft(DraftArgs { incident, url }) = self;
         if !incident.chars().all(|letter| letter.is_ascii_hexdigit() || letter == '-') {
             bail!("an id has eight letters and digits, such as 1f3c9a2b");
         }

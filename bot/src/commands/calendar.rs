@@ -4,7 +4,7 @@ use super::grammar::{AT, CLUSTER, NAMESPACE, OwnLine, WHY};
 use super::reply::{Answer, Caller, Reply, Stop};
 use crate::access::Guard;
 use crate::app::App;
-use crate::calendar::{Planned, maintenance_access};
+use crate::calendar::{CalendarEntry, maintenance_access};
 use crate::cards::{Card, Table, Tone, draw};
 use actions::policy::{Access, IncidentAction, PlannedStart, Scope};
 use heal::incident::{Matcher, Silence};
@@ -23,7 +23,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     }
     let more = all.len().saturating_sub(MOST);
     all.truncate(MOST);
-    let row = |one: &Planned| {
+    let row = |one: &CalendarEntry| {
         let until = one.until.map(draw::time).unwrap_or_default();
         vec![draw::time(one.from), until, one.kind.into(), one.place(), one.text.clone()]
     };

@@ -345,8 +345,10 @@ impl Costs<'_> {
                 let not_needed = total(|sum| sum.unneeded + sum.idle_disks);
                 format!("{not_needed} of it is for requests and disks that nobody needs.")
             }
-            false => "Petrel can say how much of it nobody needs when it has usage data of a day.".into(),
+            false => "Petrel needs one day of usage data to estimate savings.".into(),
         };
+        let cut = (sums.len() > MOST).then(|| format!("Showing the {MOST} most expensive of {}", sums.len()));
+        let notes: Vec<String> = cut.into_iter().chain(notes.iter().cloned()).collect();
         Card {
             text: Some(text),
             fields: savings.iter().map(field).collect(),
@@ -458,6 +460,13 @@ mod tests {
         assert_eq!(lines, sent);
         let teams = card("team", &objects, &prices).table.unwrap().rows;
         assert!(teams.iter().any(|row| row[0] == "payments" && row[2] == "3.25 USD"), "{teams:?}");
+    }
+
+    #[test]
+    fn a_table_says_how_many_rows_it_leaves_out() {
+        let pod = |n| pod(&format!("app-{n}"), &format!("Deployment/app-{n}"), "n1", json!({"cpu": 1.0}));
+        let shown = card("workload", &(0..60).map(pod).collect::<Vec<_>>(), &Prices::default());
+        assert_eq!(shown.footer.as_deref(), Some("Showing the 50 most expensive of 60"));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::access::Guard;
 use crate::app::App;
 use crate::cards::{Button, Card, Code, Table, Tone, draw};
 use actions::objects::{Named, diff};
-use actions::policy::{Access, Asked};
+use actions::policy::{Access, RequestFacts};
 use ledger::{Activity, Decision, Digest, Drift, DriftFilter, ObjectVersion, Refusal, RequestId};
 use serde_json::json;
 
@@ -175,8 +175,13 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> Answer {
         Err(card) => return Ok(Reply::Wrong(card)),
     };
     let (labels, activity) = (app.labels(&ask.target.cluster), Activity::default());
-    let asked =
-        Asked { who: &caller.who, ask: &ask, cluster_labels: &labels, activity: &activity, now: caller.now };
+    let asked = RequestFacts {
+        who: &caller.who,
+        ask: &ask,
+        cluster_labels: &labels,
+        activity: &activity,
+        now: caller.now,
+    };
     if let Some(Decision::Refuse { reason, .. }) = policy.refuses_every_plan(asked).map(|one| one.decision) {
         return Err(Refusal::Policy { reason }.into());
     }

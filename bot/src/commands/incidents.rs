@@ -23,7 +23,7 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     for Brake { rule, target, .. } in app.ledger.blocked().await? {
         let access = guard::incident(&target);
         if app.may_query(&caller.who, &access, caller.now).is_ok() {
-            blocked.push(("Blocked".to_string(), format!("\"{rule}\" at {target}")));
+            blocked.push(("Blocked".to_string(), format!("Rule \"{rule}\" for {target}")));
             guards.push(access.into());
         }
     }

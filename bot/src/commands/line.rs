@@ -91,7 +91,7 @@ pub fn not_for_room(room: &Room, name: &str) -> Card {
 
 /// Who will see the answer to a command, as far as Petrel can predict it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Expected {
+pub enum ExpectedAudience {
     /// The whole room will see the answer, unless for example the policy refuses the plan.
     ForRoom,
     /// Only the caller will see the answer. Petrel answers without calling a cluster.
@@ -107,20 +107,24 @@ pub async fn expected(
     place: &Place,
     text: &str,
     now: Timestamp,
-) -> Result<Expected, LedgerError> {
-    let Some(who) = app.gate.who(actor).await? else { return Ok(Expected::PrivateNow) };
+) -> Result<ExpectedAudience, LedgerError> {
+    let Some(who) = app.gate.who(actor).await? else { return Ok(ExpectedAudience::PrivateNow) };
     let clusters = app.clusters_for(&who, now);
     let Ok(line) = parse(command_in(text, Some(place)), &context(app, Some(place), &clusters)) else {
-        return Ok(Expected::PrivateNow);
+        return Ok(ExpectedAudience::PrivateNow);
     };
     if app.config.room(place).is_some_and(|room| not_here(room, &line).is_some()) {
-        return Ok(Expected::PrivateNow);
+        return Ok(ExpectedAudience::PrivateNow);
     }
     Ok(match line {
-        Line::Own(line) if line.command.is_private() => Expected::PrivateNow,
-        Line::Query(line) if app.may_query(&who, &access_of(&line), now).is_err() => Expected::PrivateNow,
-        Line::Query(line) if !app.is_for_room(place, &access_of(&line).into(), now) => Expected::PrivateLater,
-        Line::Ask(_) | Line::Own(_) | Line::Query(_) => Expected::ForRoom,
+        Line::Own(line) if line.command.is_private() => ExpectedAudience::PrivateNow,
+        Line::Query(line) if app.may_query(&who, &access_of(&line), now).is_err() => {
+            ExpectedAudience::PrivateNow
+        }
+        Line::Query(line) if !app.is_for_room(place, &access_of(&line).into(), now) => {
+            ExpectedAudience::PrivateLater
+        }
+        Line::Ask(_) | Line::Own(_) | Line::Query(_) => ExpectedAudience::ForRoom,
     })
 }
 

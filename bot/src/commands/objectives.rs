@@ -27,7 +27,7 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     let count = all.len();
     let (tone, title) = match (count, spent, unknown) {
         (0, ..) => (Tone::Neutral, "There are no objectives".to_string()),
-        (_, 0, 0) => (Tone::Good, "No error budget is spent".to_string()),
+        (_, 0, 0) => (Tone::Good, "All objectives have error budget left".to_string()),
         (_, 0, unknown) => (Tone::Neutral, format!("{unknown} of {count} error budgets are unknown")),
         (_, spent, _) => (Tone::Bad, format!("{spent} of {count} error budgets are spent")),
     };
@@ -45,7 +45,8 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     Ok(Reply::said(Card {
         text: all.is_empty().then(|| "docs/OBJECTIVES.md explains how to define them.".into()),
         table: Table::new(&header, shown.iter().map(row), shown.iter().map(link)),
-        footer: (all.len() > MOST).then(|| format!("The {MOST} with the lowest budgets.")),
+        footer: (all.len() > MOST)
+            .then(|| format!("Showing the {MOST} objectives with the least budget left.")),
         guard: Guard::all(all.iter().map(|one| Access::describe(&one.objective.target).into())),
         ..Card::titled(tone, title)
     }))

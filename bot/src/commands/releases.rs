@@ -4,7 +4,7 @@ use super::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use super::reply::{Answer, Caller, Reply};
 use crate::app::App;
 use crate::cards::{Card, Code, Tone, draw};
-use crate::releases::{Asked, Found, Releases, find, history, table};
+use crate::releases::{InstalledRelease, ReleaseFilter, Releases, find, history, table};
 use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(20);
@@ -16,15 +16,16 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
 
 pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     let name = line.text("name").unwrap_or_default();
-    let releases = find(app, &caller.who, &Asked { name: Some(name), ..asked(line) }, caller.now).await?;
+    let releases =
+        find(app, &caller.who, &ReleaseFilter { name: Some(name), ..asked(line) }, caller.now).await?;
     Ok(Reply::said(match releases.found.as_slice() {
         [one] if one.content.is_some() => Card { guard: releases.guard, ..details(one) },
         _ => all(&format!("Release {name}"), releases),
     }))
 }
 
-fn asked(line: &OwnLine) -> Asked<'_> {
-    Asked { cluster: line.text(CLUSTER), namespace: line.text(NAMESPACE), name: None, within: WITHIN }
+fn asked(line: &OwnLine) -> ReleaseFilter<'_> {
+    ReleaseFilter { cluster: line.text(CLUSTER), namespace: line.text(NAMESPACE), name: None, within: WITHIN }
 }
 
 fn all(title: &str, releases: Releases) -> Card {
@@ -44,7 +45,7 @@ fn all(title: &str, releases: Releases) -> Card {
     }
 }
 
-fn details(release: &Found) -> Card {
+fn details(release: &InstalledRelease) -> Card {
     let (newest, content) = (&release.history[0], release.content.clone().unwrap_or_default());
     let health = release.health.as_ref().map(|health| health.text.clone());
     let fields = [

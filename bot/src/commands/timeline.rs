@@ -7,7 +7,7 @@ use super::versions::may_read;
 use crate::access::Guard;
 use crate::app::App;
 use crate::cards::{Card, Table, Tone, draw};
-use crate::timeline::{Moment, Subject};
+use crate::timeline::{Moment, TimelineSubject};
 use actions::policy::Access;
 use jiff::SignedDuration;
 
@@ -16,7 +16,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     may_read(app, caller, &target).await?;
     let since = line.matches.get_one::<SignedDuration>("since").copied().unwrap_or_default();
     let now = caller.now;
-    let moments = app.timeline_for(&caller.who, &Subject::of(&target), now - since, now).await?;
+    let moments = app.timeline_for(&caller.who, &TimelineSubject::of(&target), now - since, now).await?;
     let row = |moment: &Moment| {
         vec![draw::time(moment.at), moment.text.clone(), moment.by.clone().unwrap_or_default()]
     };

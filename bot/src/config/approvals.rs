@@ -24,12 +24,12 @@ impl Callbacks {
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Raw {
+pub(super) struct RawApprovals {
     #[serde(default)]
     callbacks: Vec<String>,
 }
 
-impl Raw {
+impl RawApprovals {
     pub(super) fn resolve(self) -> Result<Callbacks, String> {
         let read = |text: String| match Url::parse(&text) {
             Ok(url) if url.scheme() == "https" || is_loopback(&text) => Ok(url),
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn decisions_are_posted_only_to_configured_addresses() {
-        let read = |text: &str| toml::from_str::<Raw>(text).unwrap().resolve();
+        let read = |text: &str| toml::from_str::<RawApprovals>(text).unwrap().resolve();
         let callbacks =
             read("callbacks = ['https://ci.example.org', 'https://git.example.org/hooks/']").unwrap();
         for good in

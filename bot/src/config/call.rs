@@ -50,7 +50,7 @@ pub enum Schedule {
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Raw {
+pub(super) struct RawCall {
     direct_messages: Option<bool>,
     approvers_after: Option<SignedDuration>,
     next_group_after: Option<SignedDuration>,
@@ -61,12 +61,12 @@ pub(super) struct Raw {
     webhook_file: Option<PathBuf>,
     webhook_env: Option<String>,
     #[serde(default, rename = "schedule")]
-    schedules: Vec<RawSchedule>,
+    schedules: Vec<RawOnCallSchedule>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RawSchedule {
+struct RawOnCallSchedule {
     on_call: String,
     pagerduty: Option<String>,
     pagerduty_url: Option<String>,
@@ -76,10 +76,10 @@ struct RawSchedule {
     calendar_env: Option<String>,
 }
 
-impl Raw {
+impl RawCall {
     /// Removes all settings that need a secret.
-    pub(super) fn without_secrets(self) -> Raw {
-        Raw {
+    pub(super) fn without_secrets(self) -> RawCall {
+        RawCall {
             pagerduty_key_file: None,
             pagerduty_key_env: None,
             webhook_file: None,
@@ -115,7 +115,7 @@ impl Raw {
     }
 }
 
-impl RawSchedule {
+impl RawOnCallSchedule {
     fn resolve(self, from: Sources<'_>) -> Result<(String, Schedule), String> {
         let table = format!("[[call.schedule]] {}", self.on_call);
         let token = from.secret(&table, "token", self.token_file, self.token_env)?;
@@ -171,7 +171,9 @@ mod tests {
             "ADDRESS" => Some("https://calendar.example.org/secret.ics".to_string()),
             _ => None,
         };
-        toml::from_str::<Raw>(text).map_err(|error| error.to_string())?.resolve(Sources::of("/nowhere", &env))
+        toml::from_str::<RawCall>(text)
+            .map_err(|error| error.to_string())?
+            .resolve(Sources::of("/nowhere", &env))
     }
 
     #[test]

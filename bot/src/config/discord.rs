@@ -25,7 +25,7 @@ pub struct DiscordConfig {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Raw {
+pub(super) struct RawDiscord {
     application_id: String,
     token_file: Option<PathBuf>,
     token_env: Option<String>,
@@ -35,7 +35,7 @@ pub(super) struct Raw {
     api_url: Option<String>,
 }
 
-impl Raw {
+impl RawDiscord {
     pub(super) fn resolve(self, from: Sources<'_>) -> Result<DiscordConfig, String> {
         let token = from.secret("[discord]", "token", self.token_file, self.token_env)?.ok_or(
             "[discord] needs token_file or token_env: the bot's token, from the developer portal, page Bot",
@@ -96,7 +96,7 @@ mod tests {
     use secrecy::ExposeSecret;
 
     fn read(text: &str) -> Result<DiscordConfig, String> {
-        let raw: Raw = toml::from_str(text).map_err(|error| error.message().to_string())?;
+        let raw: RawDiscord = toml::from_str(text).map_err(|error| error.message().to_string())?;
         raw.resolve(Sources::of("/nowhere", &|name| (name == "TOKEN").then(|| " t \n".into())))
     }
 

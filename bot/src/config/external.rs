@@ -29,7 +29,7 @@ pub struct ExternalMetrics {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Raw {
+pub(super) struct RawExternalMetrics {
     listen: String,
     cluster: String,
     cert_file: PathBuf,
@@ -38,7 +38,7 @@ pub(super) struct Raw {
     allowed_names: Vec<String>,
 }
 
-impl Raw {
+impl RawExternalMetrics {
     /// Validates the settings. `clusters` contains the clusters with Prometheus. Relative paths
     /// start from the folder `base`.
     pub(super) fn resolve(self, clusters: &[&str], base: &Path) -> Result<ExternalMetrics, String> {
@@ -73,7 +73,7 @@ mod tests {
                 "listen = '{listen}'\ncluster = '{cluster}'\ncert_file = 'tls.crt'\nkey_file = '/keys/tls.key'\n\
                  client_ca_file = 'ca.crt'\nallowed_names = ['front-proxy-client']"
             );
-            toml::from_str::<Raw>(&text).unwrap().resolve(&["prod"], Path::new("/etc/petrel"))
+            toml::from_str::<RawExternalMetrics>(&text).unwrap().resolve(&["prod"], Path::new("/etc/petrel"))
         };
         let read = raw("0.0.0.0:6443", "prod").unwrap();
         assert_eq!(read.tls.cert_file, Path::new("/etc/petrel/tls.crt"));

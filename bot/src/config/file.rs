@@ -32,7 +32,7 @@ use std::{
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Raw {
+pub(super) struct RawConfig {
     #[serde(default)]
     server: RawServer,
     #[serde(default)]
@@ -45,8 +45,8 @@ pub(super) struct Raw {
     rooms: Vec<Room>,
     #[serde(default)]
     console: RawConsole,
-    slack: Option<slack::Raw>,
-    discord: Option<discord::Raw>,
+    slack: Option<slack::RawSlack>,
+    discord: Option<discord::RawDiscord>,
     #[serde(default)]
     api: RawApi,
     #[serde(default, rename = "agent")]
@@ -55,26 +55,26 @@ pub(super) struct Raw {
     audit_stream: Option<company::RawReceiver>,
     compliance: Option<company::RawReceiver>,
     #[serde(default)]
-    approvals: approvals::Raw,
+    approvals: approvals::RawApprovals,
     #[serde(default, rename = "intake")]
     intakes: Vec<heal::RawIntake>,
     #[serde(default)]
     heal: heal::RawHeal,
     investigate: Option<LanguageModel>,
     #[serde(default)]
-    call: call::Raw,
+    call: call::RawCall,
     audit: Option<RawAudit>,
     #[serde(default, rename = "schedule")]
-    schedules: Vec<schedule::Raw>,
+    schedules: Vec<schedule::RawSchedule>,
     #[serde(default)]
-    metrics: metrics::Raw,
+    metrics: metrics::RawMetrics,
     #[serde(default)]
     telemetry: Telemetry,
     #[serde(default)]
-    external_metrics: Vec<external::Raw>,
-    operations: Option<operations::Raw>,
+    external_metrics: Vec<external::RawExternalMetrics>,
+    operations: Option<operations::RawOperations>,
     #[serde(default)]
-    watch: watch::Raw,
+    watch: watch::RawWatch,
     #[serde(default)]
     cost: Prices,
     #[serde(default)]
@@ -176,7 +176,8 @@ impl RawDatabase {
             .secret("[database]", "key", self.key_file, self.key_env)
             .map_err(|why| format!("{why}; create a key with `openssl rand -hex 32`"))?
             .map(|text| {
-                Keys::parse(text.expose_secret()).map_err(|error| format!("[database] key_file: {error}"))
+                Keys::parse(text.expose_secret())
+                    .map_err(|error| format!("[database] key_file or key_env: {error}"))
             })
             .transpose()?;
         if matches!(source, DatabaseSource::Url { .. }) && keys.is_none() {
@@ -224,10 +225,10 @@ impl RawAudit {
     }
 }
 
-impl Raw {
+impl RawConfig {
     /// Removes all settings that need the secret of an interface.
-    pub(super) fn without_interfaces(self) -> Raw {
-        Raw {
+    pub(super) fn without_interfaces(self) -> RawConfig {
+        RawConfig {
             console: RawConsole::default(),
             api: RawApi::default(),
             agents: Vec::new(),
@@ -238,7 +239,7 @@ impl Raw {
             slack: None,
             discord: None,
             intakes: Vec::new(),
-            metrics: metrics::Raw::default(),
+            metrics: metrics::RawMetrics::default(),
             operations: None,
             call: self.call.without_secrets(),
             ..self
@@ -250,7 +251,7 @@ impl Raw {
         self.database.source(base)
     }
 
-    pub(super) fn with_clusters(mut self, more: Vec<ClusterConfig>) -> Raw {
+    pub(super) fn with_clusters(mut self, more: Vec<ClusterConfig>) -> RawConfig {
         self.clusters.extend(more);
         self
     }
@@ -274,6 +275,7 @@ impl Raw {
         }
     }
 
+    /// Also sets two global values: the sources of Helm charts, and the catalogue of runbooks.
     pub(super) fn resolve(self, file: &Path, env: &dyn Fn(&str) -> Option<String>) -> Result<Config, String> {
         let base = file.parent().unwrap_or(Path::new(""));
         let from = Sources { base, env };
@@ -433,7 +435,8 @@ fn public_url(given: String) -> Result<String, String> {
 }
 
 fn tokens(table: &str, raw: Vec<RawToken>, from: Sources<'_>) -> Result<Vec<(String, SecretString)>, String> {
-    unique(&format!("[[{table}]] name"), raw.iter().map(|token| token.name.as_str()))?;
+    let key = if table == "console.person" { "person" } else { "name" };
+    unique(&format!("[[{table}]] {key}"), raw.iter().map(|token| token.name.as_str()))?;
     let mut all: Vec<(String, SecretString)> = Vec::with_capacity(raw.len());
     for RawToken { name, token_file, token_env } in raw {
         let table_of_one = format!("[[{table}]] {name}");

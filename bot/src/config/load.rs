@@ -1,7 +1,7 @@
 //! Reads `petrel.toml` and reports mistakes with their position.
 
 use super::{
-    file::Raw,
+    file::RawConfig,
     settings::{Config, DatabaseSource},
 };
 use actions::{cluster::ClusterConfig, position::line_and_column};
@@ -64,7 +64,7 @@ impl Config {
 impl DatabaseSource {
     /// Reads only `[database]`, for `petrel migrate`. Secret files can be missing.
     pub fn load(file: &Path) -> Result<DatabaseSource, ConfigError> {
-        resolve(file, &read(file)?, &|name| std::env::var(name).ok(), Raw::database_source)
+        resolve(file, &read(file)?, &|name| std::env::var(name).ok(), RawConfig::database_source)
     }
 }
 
@@ -76,9 +76,9 @@ fn resolve<T>(
     file: &Path,
     text: &str,
     env: &dyn Fn(&str) -> Option<String>,
-    resolve: impl FnOnce(Raw, &Path) -> Result<T, String>,
+    resolve: impl FnOnce(RawConfig, &Path) -> Result<T, String>,
 ) -> Result<T, ConfigError> {
-    let mut raw: Raw = toml::from_str(text).map_err(|error| syntax(file, text, &error))?;
+    let mut raw: RawConfig = toml::from_str(text).map_err(|error| syntax(file, text, &error))?;
     raw.overrides(env);
     let base = file.parent().unwrap_or(Path::new(""));
     resolve(raw, base).map_err(|message| ConfigError::Invalid { file: file.to_path_buf(), message })

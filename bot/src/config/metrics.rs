@@ -17,13 +17,13 @@ pub struct MetricsEndpoint {
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Raw {
+pub(super) struct RawMetrics {
     listen: Option<String>,
     token_file: Option<PathBuf>,
     token_env: Option<String>,
 }
 
-impl Raw {
+impl RawMetrics {
     pub(super) fn resolve(self, from: Sources<'_>) -> Result<MetricsEndpoint, String> {
         let parse = |text: String| {
             let wrong =
@@ -49,7 +49,7 @@ mod tests {
             "SHORT" => Some("0123".to_string()),
             _ => None,
         };
-        toml::from_str::<Raw>(text).unwrap().resolve(Sources::of("/etc/petrel", &env))
+        toml::from_str::<RawMetrics>(text).unwrap().resolve(Sources::of("/etc/petrel", &env))
     }
 
     #[test]

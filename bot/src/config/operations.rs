@@ -20,7 +20,7 @@ pub struct Operations {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Raw {
+pub(super) struct RawOperations {
     listen: String,
     clusters: Vec<String>,
     cert_file: PathBuf,
@@ -29,7 +29,7 @@ pub(super) struct Raw {
     token_env: Option<String>,
 }
 
-impl Raw {
+impl RawOperations {
     /// Validates the settings. `clusters` contains the names of all configured clusters.
     pub(super) fn resolve(self, clusters: &[String], from: Sources<'_>) -> Result<Operations, String> {
         let listen = address("[operations] listen", &self.listen)?;
@@ -63,7 +63,9 @@ mod tests {
                 "listen = '0.0.0.0:9443'\nclusters = ['{cluster}']\ncert_file = 'a'\nkey_file = 'b'\ntoken_env = 'T'"
             );
             let env = |_: &str| Some(token.to_string());
-            toml::from_str::<Raw>(&text).unwrap().resolve(&["prod".into()], Sources::of("/etc/petrel", &env))
+            toml::from_str::<RawOperations>(&text)
+                .unwrap()
+                .resolve(&["prod".into()], Sources::of("/etc/petrel", &env))
         };
         assert!(read("prod", "0123456789abcdef").is_ok());
         assert!(read("dev", "0123456789abcdef").unwrap_err().contains("no [[cluster]] named dev"));

@@ -26,7 +26,7 @@ pub struct Scheduled {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Raw {
+pub(super) struct RawSchedule {
     name: String,
     at: String,
     zone: Option<String>,
@@ -35,9 +35,9 @@ pub(super) struct Raw {
     line: String,
 }
 
-impl Raw {
+impl RawSchedule {
     pub(super) fn resolve(self, clusters: &[String]) -> Result<Scheduled, String> {
-        let Raw { name, at, zone, jitter, place, line } = self;
+        let RawSchedule { name, at, zone, jitter, place, line } = self;
         let wrong = |why: String| format!("[[schedule]] {name}: {why}");
         let actor = format!("schedule:{name}");
         let actor = actor.parse::<Actor>().map_err(|_| wrong("the name must be one word".into()))?;
@@ -77,7 +77,7 @@ mod tests {
 
     fn resolved(change: &str) -> Result<Scheduled, String> {
         let text = format!("name = 'nightly'\nplace = 'console:ops'\n{change}");
-        let raw = toml::from_str::<Raw>(&text).map_err(|error| error.to_string())?;
+        let raw = toml::from_str::<RawSchedule>(&text).map_err(|error| error.to_string())?;
         raw.resolve(&["prod".into()])
     }
 

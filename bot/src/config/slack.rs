@@ -27,7 +27,7 @@ pub enum SlackEvents {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Raw {
+pub(super) struct RawSlack {
     api_url: Option<String>,
     bot_token_file: Option<PathBuf>,
     bot_token_env: Option<String>,
@@ -37,7 +37,7 @@ pub(super) struct Raw {
     signing_secret_env: Option<String>,
 }
 
-impl Raw {
+impl RawSlack {
     pub(super) fn resolve(self, from: Sources<'_>) -> Result<SlackConfig, String> {
         let secret = |key: &str, file, variable| from.secret("[slack]", key, file, variable);
         let bot_token = secret("bot_token", self.bot_token_file, self.bot_token_env)?
@@ -114,7 +114,7 @@ mod tests {
             };
             Some(value.to_string())
         };
-        let raw: Raw = toml::from_str(text).map_err(|error| error.to_string())?;
+        let raw: RawSlack = toml::from_str(text).map_err(|error| error.to_string())?;
         raw.resolve(Sources::of("/nowhere", &env))
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Raw {
+pub(super) struct RawWatch {
     error: Option<f64>,
     cpu: Option<f64>,
     short: Option<f64>,
@@ -16,7 +16,7 @@ pub(super) struct Raw {
     after: Option<SignedDuration>,
 }
 
-impl Raw {
+impl RawWatch {
     pub(super) fn resolve(self) -> Result<Bounds, String> {
         let usual = Bounds::default();
         let share = |name: &str, given: Option<f64>, usual: f64| match given {
@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn limits_are_fractions_and_not_percentages() {
-        let read = |text: &str| toml::from_str::<Raw>(text).unwrap().resolve();
+        let read = |text: &str| toml::from_str::<RawWatch>(text).unwrap().resolve();
         assert_eq!(read("").unwrap(), Bounds::default());
         assert_eq!(read("error = 0.5\nafter = '1h'").unwrap().after, Duration::from_secs(3600));
         assert!(read("error = 30.0").unwrap_err().contains("write 0.3 for 30 %"));

@@ -35,12 +35,12 @@ pub struct Undelivered {
     pub why: String,
     /// The pause for this room. If empty, the outbox chooses the delay.
     pub after: Option<Duration>,
-    pub kind: Kind,
+    pub kind: FailureKind,
 }
 
 /// How the outbox continues after a failed delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum FailureKind {
     /// The outbox retries for a day.
     Later,
     /// The outbox waits for the rate limit. This does not count as a failure.
@@ -55,33 +55,33 @@ pub enum Kind {
 }
 
 impl Undelivered {
-    fn of(kind: Kind, why: impl ToString) -> Undelivered {
+    fn of(kind: FailureKind, why: impl ToString) -> Undelivered {
         Undelivered { why: why.to_string(), after: None, kind }
     }
 
     /// Creates an error after which the outbox retries for a day.
     pub fn later(why: impl ToString) -> Undelivered {
-        Undelivered::of(Kind::Later, why)
+        Undelivered::of(FailureKind::Later, why)
     }
 
     /// Creates the error for a rate limit. `deliver` must return it instead of waiting.
     pub fn paced(wait: Duration) -> Undelivered {
-        Undelivered { after: Some(wait), ..Undelivered::of(Kind::Paced, "waiting for the rate limit") }
+        Undelivered { after: Some(wait), ..Undelivered::of(FailureKind::Paced, "waiting for the rate limit") }
     }
 
     /// Creates the error for a deleted message. The next delivery has no `message`.
     pub fn gone(why: impl ToString) -> Undelivered {
-        Undelivered::of(Kind::Gone, why)
+        Undelivered::of(FailureKind::Gone, why)
     }
 
     /// Creates an error that a person must repair, such as a missing invitation of the app.
     pub fn blocked(why: impl ToString) -> Undelivered {
-        Undelivered::of(Kind::Blocked, why)
+        Undelivered::of(FailureKind::Blocked, why)
     }
 
     /// Creates the error for a person who accepts no direct messages.
     pub fn closed(why: impl ToString) -> Undelivered {
-        Undelivered::of(Kind::Closed, why)
+        Undelivered::of(FailureKind::Closed, why)
     }
 }
 

@@ -160,7 +160,7 @@ async fn attempt(app: &App, inbound: &Inbound) -> Result<Handled, LedgerError> {
         Ok(reply) => reply?,
         Err(_) => {
             let card = Card::titled(Tone::Working, "Still looking; the answer follows.");
-            let key = format!("{}:wait", key(inbound));
+            let key = key(inbound) + ledger::Delivery::PROGRESS;
             app.ledger.say(&key, &inbound.place, Some(&inbound.actor), &draw::json(&card)).await?;
             reply.await?
         }

@@ -8,7 +8,7 @@ use actions::cluster::Cluster;
 use chrono::{DateTime, TimeDelta, Utc};
 use cron::Schedule;
 use futures::StreamExt;
-use heal::inspection::{Checked, Found, InspectionError, Selection, end_removed, inspect, latest};
+use heal::inspection::{Checked, InspectionError, Selection, StoredFinding, end_removed, inspect, latest};
 use jiff::Timestamp;
 use ledger::{LedgerError, Ticker};
 use std::{collections::HashMap, time::Duration};
@@ -99,7 +99,7 @@ async fn run_and_tell(
     let name = cluster.name();
     let results = run(app, cluster, selection, now).await?;
     let accepted = app.ledger.accepted_findings(name, now).await?;
-    let is_open = |one: &Found| accepted.iter().all(|accepted| accepted.finding != one.id);
+    let is_open = |one: &StoredFinding| accepted.iter().all(|accepted| accepted.finding != one.id);
     let results: Vec<Checked> = results.into_iter().map(|one| one.only(is_open)).collect();
     let Some(news) = inspection::news(name, &results) else { return Ok(()) };
     let mut card = Card { cluster: Some(draw::badge(name, cluster.labels())), ..news };

@@ -7,7 +7,7 @@
 use super::last_drawn::LastDrawn;
 use crate::app::App;
 use crate::cards::{Card, Tone, draw, incident, request};
-use crate::interfaces::platform::{ChatPlatform, Kind, Undelivered};
+use crate::interfaces::platform::{ChatPlatform, FailureKind, Undelivered};
 use actions::trace;
 use futures::FutureExt;
 use jiff::Timestamp;
@@ -208,14 +208,16 @@ async fn delivered(app: &App, delivery: &Delivery, message: &str, once: bool) ->
 async fn failed(app: &App, delivery: &Delivery, undelivered: Undelivered) -> Result<(), LedgerError> {
     let Undelivered { why, after, kind } = undelivered;
     let (card, place, attempts) = (delivery.card, &delivery.place, delivery.attempts);
-    if kind == Kind::Paced {
+    if kind == FailureKind::Paced {
         tracing::debug!(card.id = %card, %place, ?after, "a card waits for the rate limit");
         return app.ledger.postponed(delivery, after.unwrap_or(POLL)).await;
     }
     let key = delivery.key.as_deref().unwrap_or_default();
     // "Still looking" must not arrive after the answer that it announces.
-    let is_wait = key.ends_with(":wait");
-    if kind == Kind::Closed || kind == Kind::Blocked && key.starts_with(NEWS) || is_wait {
+    if kind == FailureKind::Closed
+        || kind == FailureKind::Blocked && key.starts_with(NEWS)
+        || delivery.is_progress()
+    {
         tracing::info!(card.id = %card, %place, why, "cannot deliver a message to this room");
         tell_requester(app, delivery).await?;
         return app.ledger.undelivered(delivery, &why, Duration::ZERO, Duration::ZERO).await.map(drop);
@@ -223,13 +225,13 @@ async fn failed(app: &App, delivery: &Delivery, undelivered: Undelivered) -> Res
     app.metrics.undelivered(place.platform());
     tracing::warn!(card.id = %card, %place, attempts, why, "could not deliver a card; trying again");
     let given_up = match kind {
-        Kind::Gone => app.ledger.deleted(delivery, &why).await?,
-        Kind::Blocked => {
+        FailureKind::Gone => app.ledger.deleted(delivery, &why).await?,
+        FailureKind::Blocked => {
             tell_requester(app, delivery).await?;
             let wait = after.unwrap_or_else(|| long_back_off(attempts));
             app.ledger.undelivered(delivery, &why, wait, PATIENCE_NEVER).await?
         }
-        Kind::Later | Kind::Paced | Kind::Closed => {
+        FailureKind::Later | FailureKind::Paced | FailureKind::Closed => {
             let wait = after.unwrap_or_else(|| back_off(attempts));
             app.ledger.undelivered(delivery, &why, wait, PATIENCE).await?
         }

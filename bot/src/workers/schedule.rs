@@ -77,7 +77,7 @@ fn delay(name: &str, time: DateTime<Utc>, jitter: Duration) -> TimeDelta {
 }
 
 #[derive(Debug, PartialEq)]
-enum Next<'a> {
+enum ScheduleAction<'a> {
     /// Makes no request, for this reason.
     Skip(&'static str),
     /// Makes a new request.
@@ -88,23 +88,23 @@ enum Next<'a> {
 
 /// Decides whether a scheduled command makes a new request. `earlier` contains the requests for the
 /// same action and target, newest first.
-fn next<'a>(earlier: &'a [Request], actor: &Actor, now: Timestamp) -> Next<'a> {
+fn next<'a>(earlier: &'a [Request], actor: &Actor, now: Timestamp) -> ScheduleAction<'a> {
     if let Some(open) = earlier.iter().find(|request| !request.state.is_final()) {
         return match open.state {
-            RequestState::Awaiting if open.ask.actor == *actor => Next::Renew(open),
-            _ => Next::Skip("another request for the same is not finished"),
+            RequestState::Awaiting if open.ask.actor == *actor => ScheduleAction::Renew(open),
+            _ => ScheduleAction::Skip("another request for the same is not finished"),
         };
     }
     let last = earlier.iter().find(|request| request.ask.actor == *actor);
     let Some(last) = last.filter(|last| now.duration_since(last.updated_at) < REMEMBERED) else {
-        return Next::Ask;
+        return ScheduleAction::Ask;
     };
     match last.state {
         RequestState::Denied | RequestState::Cancelled => {
-            Next::Skip("somebody denied or cancelled it within a day")
+            ScheduleAction::Skip("somebody denied or cancelled it within a day")
         }
-        RequestState::Expired => Next::Renew(last),
-        _ => Next::Ask,
+        RequestState::Expired => ScheduleAction::Renew(last),
+        _ => ScheduleAction::Ask,
     }
 }
 
@@ -142,12 +142,12 @@ pub async fn run(
     let mut ask = own_ask(&scheduled.actor, key, line);
     ask.why = ask.why.or_else(|| Some(format!("schedule {}", scheduled.name)));
     let renewed = match next(&earlier, &scheduled.actor, now) {
-        Next::Skip(why) => {
+        ScheduleAction::Skip(why) => {
             tracing::debug!(schedule = scheduled.name, why, "skipped a scheduled command");
             return Ok(());
         }
-        Next::Ask => None,
-        Next::Renew(old) => Some(old),
+        ScheduleAction::Ask => None,
+        ScheduleAction::Renew(old) => Some(old),
     };
     if let Some(old) = renewed.filter(|old| old.state == RequestState::Awaiting) {
         match app.gate.explain(&ask, now).await? {

@@ -10,7 +10,7 @@ use crate::app::App;
 use crate::cards::{Card, Table, Tone, draw};
 use crate::commands::grammar::{Context, Line, parse};
 use crate::commands::line::own_ask;
-use actions::catalogue::{Due, PlanError, Seen, Watch};
+use actions::catalogue::{Due, PlanError, Watch, WatchResult};
 use actions::gate::Submitted;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
@@ -32,15 +32,15 @@ const RECORD_EVERY: SignedDuration = SignedDuration::from_hours(1);
 
 /// The monitored changes and their measurements. After a restart, Petrel computes them again.
 #[derive(Default)]
-pub struct Watching(HashMap<RequestId, State>);
+pub struct Watching(HashMap<RequestId, WatchState>);
 
-enum State {
-    Watched(Box<Watched>),
+enum WatchState {
+    Watched(Box<WatchedProposal>),
     /// The change needs no further check.
     Over,
 }
 
-struct Watched {
+struct WatchedProposal {
     watch: Watch,
     recorded: Timestamp,
     /// The forecast was wrong. Petrel requests no more floors of the schedule, except the original
@@ -124,26 +124,26 @@ async fn look_at(
         Entry::Vacant(new) => match Watch::begin(&cluster, request).await? {
             // The forecast ended while no replica ran. Continue only if a schedule must restore the
             // original floor.
-            Some(watch) if is_over && !watch.is_scheduled() => new.insert(State::Over),
+            Some(watch) if is_over && !watch.is_scheduled() => new.insert(WatchState::Over),
             Some(watch) => {
                 let recorded = request.updated_at;
-                new.insert(State::Watched(Box::new(Watched {
+                new.insert(WatchState::Watched(Box::new(WatchedProposal {
                     watch,
                     recorded,
                     is_outside: false,
                     asked: None,
                 })))
             }
-            None => new.insert(State::Over),
+            None => new.insert(WatchState::Over),
         },
     };
-    let State::Watched(watched) = state else { return Ok(()) };
+    let WatchState::Watched(watched) = state else { return Ok(()) };
     let Some(seen) = watched.watch.look(&cluster, &app.config.watch, now).await? else {
         let is_restored = watched.asked.is_some_and(|asked| asked.is_last);
         let why =
             if is_restored { "the original minimum is restored" } else { "somebody changed the autoscaler" };
         record(app, request, "watch.ended", json!({ "why": why }), now).await?;
-        *state = State::Over;
+        *state = WatchState::Over;
         return Ok(());
     };
     if !is_over
@@ -170,7 +170,7 @@ async fn look_at(
             report(app, request, &seen, None).await?;
         }
         record(app, request, "watch.ended", measured(&seen, None), now).await?;
-        *state = State::Over;
+        *state = WatchState::Over;
     } else if now.duration_since(watched.recorded) >= RECORD_EVERY {
         watched.recorded = now;
         record(app, request, "watch.seen", measured(&seen, None), now).await?;
@@ -179,7 +179,12 @@ async fn look_at(
 }
 
 /// Posts the measurements in the proposal's room. `why` is the exceeded limit, if there is one.
-async fn report(app: &App, request: &Request, seen: &Seen, why: Option<&str>) -> Result<(), LedgerError> {
+async fn report(
+    app: &App,
+    request: &Request,
+    seen: &WatchResult,
+    why: Option<&str>,
+) -> Result<(), LedgerError> {
     let Some(place) = place(app, request) else { return Ok(()) };
     let (record, bounds) = (&seen.record, &app.config.watch);
     let percent = |share: f64| format!("{:.0} %", 100.0 * share);
@@ -212,7 +217,7 @@ async fn report(app: &App, request: &Request, seen: &Seen, why: Option<&str>) ->
     Ok(())
 }
 
-fn measured(seen: &Seen, why: Option<&str>) -> Value {
+fn measured(seen: &WatchResult, why: Option<&str>) -> Value {
     json!({
         "why": why,
         "watched_s": seen.record.watched.as_secs(),
@@ -246,7 +251,7 @@ fn place<'a>(app: &'a App, request: &'a Request) -> Option<&'a Place> {
     request.ask.place.as_ref().or_else(|| scheduled().map(|scheduled| &scheduled.place))
 }
 
-enum Asked {
+enum RollbackRequest {
     Request(Box<Request>),
     Refused(Refusal),
     /// There is no plan now, so the caller must retry.
@@ -261,25 +266,25 @@ async fn ask(
     key: &str,
     why: &str,
     now: Timestamp,
-) -> Result<Asked, LedgerError> {
+) -> Result<RollbackRequest, LedgerError> {
     let line = line(request, command);
     let clusters = app.clusters.names();
     let parsed = match parse(&line, &Context { clusters: &clusters, ..Context::default() }) {
         Ok(Line::Ask(parsed)) => parsed,
         // Unreachable, because Petrel has parsed the same target for the proposal.
-        Ok(_) | Err(_) => return Ok(Asked::NoPlan),
+        Ok(_) | Err(_) => return Ok(RollbackRequest::NoPlan),
     };
     let mut ask = own_ask(&actor(request), key.to_string(), parsed);
     ask.why = Some(why.to_string());
     Ok(match app.gate.submit(ask, &Related::Nothing, now).await? {
-        Submitted::Request { request, .. } => Asked::Request(request),
+        Submitted::Request { request, .. } => RollbackRequest::Request(request),
         Submitted::Refused(refusal) => {
             tracing::warn!(%refusal, line, "policy does not let the forecast make a request; see docs/FORECAST.md");
-            Asked::Refused(refusal)
+            RollbackRequest::Refused(refusal)
         }
         Submitted::NoPlan(why) | Submitted::Nothing(why) => {
             tracing::info!(why, line, "a forecast did not lead to a request");
-            Asked::NoPlan
+            RollbackRequest::NoPlan
         }
     })
 }
@@ -301,14 +306,14 @@ async fn step(app: &App, request: &Request, due: Due, now: Timestamp) -> Result<
     let why = format!("step {} of the schedule of {}", due.index + 1, request.id.short());
     match ask(app, request, "floor", &key, &why, now).await? {
         // Show no card for a request that runs without approval. The audit log contains it.
-        Asked::Request(asked) if asked.state == RequestState::Awaiting => {
+        RollbackRequest::Request(asked) if asked.state == RequestState::Awaiting => {
             if let Some(place) = place(app, request) {
                 app.ledger.show(asked.id, place).await?;
             }
             Ok(true)
         }
-        Asked::Request(_) | Asked::Refused(_) => Ok(true),
-        Asked::NoPlan => Ok(false),
+        RollbackRequest::Request(_) | RollbackRequest::Refused(_) => Ok(true),
+        RollbackRequest::NoPlan => Ok(false),
     }
 }
 
@@ -317,14 +322,14 @@ async fn put_back(app: &App, request: &Request, why: &str, now: Timestamp) -> Re
     let key = format!("watch/{}", request.id);
     let place = place(app, request);
     match ask(app, request, "hpa rollback", &key, why, now).await? {
-        Asked::Request(asked) => {
+        RollbackRequest::Request(asked) => {
             if let Some(place) = place {
                 app.ledger.show(asked.id, place).await?;
             }
         }
         // The policy file does not allow the forecast to make requests, so a person must type the
         // command.
-        Asked::Refused(refusal) => {
+        RollbackRequest::Refused(refusal) => {
             let line = line(request, "hpa rollback");
             let card = Card {
                 guard: Guard::request(request),
@@ -335,7 +340,7 @@ async fn put_back(app: &App, request: &Request, why: &str, now: Timestamp) -> Re
                 app.ledger.say(&key, place, None, &draw::json(&card)).await?;
             }
         }
-        Asked::NoPlan => return Ok(false),
+        RollbackRequest::NoPlan => return Ok(false),
     }
     Ok(true)
 }

@@ -2,7 +2,7 @@
 
 use crate::mutant::fuzz;
 use jiff::Timestamp;
-use patrol::engine::{Engine, Framing, Input, Log, Next, Rules};
+use patrol::engine::{AfterInput, Engine, Framing, Input, Log, Rules};
 use patrol::rule::{Operator, Rule, Source, Test, Value, When};
 use std::sync::Arc;
 
@@ -38,7 +38,8 @@ fn a_log_with_any_content_is_read_to_its_end_without_a_panic() {
             let mut engine = Engine::new(rules.clone(), str::to_string);
             let mut log = Log::new("a", Source::new(), Default::default(), Timestamp::MIN);
             let mut found = Vec::new();
-            let input = Input { bytes: text.as_bytes(), framing, file: 0, offset: 0, next: Next::End, now };
+            let input =
+                Input { bytes: text.as_bytes(), framing, file: 0, offset: 0, next: AfterInput::End, now };
             assert_eq!(engine.read(&mut log, input, &mut found), text.len());
             log.tick(&rules, now, &mut found);
             log.end(now, &mut found);

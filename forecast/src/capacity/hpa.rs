@@ -173,7 +173,7 @@ pub fn propose(question: &Question<'_>) -> Result<Proposal, NoProposal> {
         .unwrap_or_else(|| Autoscaler::new(question.replicas, question.replicas, 100));
 
     let tail = (values.len() - values.len().min(steps)).max(values.len() * 3 / 4);
-    let before = Before { demand: &demand, from: tail, step, pod, replicas: question.replicas };
+    let before = RecentLoad { demand: &demand, from: tail, step, pod, replicas: question.replicas };
     let past_current = before.replay(&current, &[]);
     let mut schedule = Vec::new();
     let mut proposed = reactive(question, &demand, step, needed_now);
@@ -250,7 +250,7 @@ fn steepest(demand: &Series, step: Duration, pod: &Pod) -> u32 {
 }
 
 /// The newest part of the load history, on which autoscalers are simulated.
-struct Before<'a> {
+struct RecentLoad<'a> {
     demand: &'a Series,
     from: usize,
     step: Duration,
@@ -258,7 +258,7 @@ struct Before<'a> {
     replicas: u32,
 }
 
-impl Before<'_> {
+impl RecentLoad<'_> {
     fn replay(&self, spec: &Autoscaler, floors: &[Floor]) -> Outcome {
         let load = self.demand.values().slice(s![self.from..]);
         let begin = load.iter().copied().find(|v| v.is_finite()).unwrap_or(0.0);
@@ -275,7 +275,7 @@ impl Before<'_> {
 /// Returns the best target utilisation. Prefers targets that improve on the current autoscaler,
 /// then the shortest shortage (if it exceeds the current one), then the lowest cost.
 fn cheapest(
-    before: &Before<'_>,
+    before: &RecentLoad<'_>,
     proposed: &Autoscaler,
     floors: &[Floor],
     now: &Outcome,

@@ -41,12 +41,12 @@ pub struct Rules {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
-    pub change: Change,
+    pub change: ScalingAmount,
     pub period: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Change {
+pub enum ScalingAmount {
     Pods(u32),
     /// A percentage of the replicas at the beginning of the period.
     Percent(u32),
@@ -76,7 +76,7 @@ impl Rules {
         let policy = |change| Policy { change, period: Duration::from_secs(15) };
         Rules {
             window: Duration::ZERO,
-            policies: vec![policy(Change::Percent(100)), policy(Change::Pods(4))],
+            policies: vec![policy(ScalingAmount::Percent(100)), policy(ScalingAmount::Pods(4))],
             select: Select::Max,
         }
     }
@@ -84,22 +84,22 @@ impl Rules {
     /// Returns the default rules for removing pods:
     /// a stabilization window of five minutes, and no other limit.
     pub fn down() -> Self {
-        let policy = Policy { change: Change::Percent(100), period: Duration::from_secs(15) };
+        let policy = Policy { change: ScalingAmount::Percent(100), period: Duration::from_secs(15) };
         Rules { window: Duration::from_secs(300), policies: vec![policy], select: Select::Max }
     }
 
     /// Returns the number of replicas up to (or down to) which the policies allow scaling. `same`
     /// contains the earlier changes in this direction, `other` those in the opposite direction.
-    fn limit(&self, current: u32, now: u64, same: &History, other: &History, up: bool) -> u32 {
+    fn limit(&self, current: u32, now: u64, same: &RecentChanges, other: &RecentChanges, up: bool) -> u32 {
         let allowed = self.policies.iter().map(|policy| {
-            let changed = |history: &History| history.within(now, policy.period) as f64;
+            let changed = |history: &RecentChanges| history.within(now, policy.period) as f64;
             let sign = if up { 1.0 } else { -1.0 };
             let start = (f64::from(current) + sign * (changed(other) - changed(same))).max(0.0);
             let end = match policy.change {
-                Change::Pods(pods) => start + sign * f64::from(pods),
+                ScalingAmount::Pods(pods) => start + sign * f64::from(pods),
                 // The controller rounds up when it adds pods, and down when it removes pods.
-                Change::Percent(share) if up => (start * (1.0 + f64::from(share) / 100.0)).ceil(),
-                Change::Percent(share) => start * (1.0 - f64::from(share) / 100.0),
+                ScalingAmount::Percent(share) if up => (start * (1.0 + f64::from(share) / 100.0)).ceil(),
+                ScalingAmount::Percent(share) => start * (1.0 - f64::from(share) / 100.0),
             };
             end.max(0.0) as u32
         });
@@ -113,9 +113,9 @@ impl Rules {
 
 /// The recent changes in one direction as `(second, pods)`, newest last.
 #[derive(Debug, Default)]
-struct History(VecDeque<(u64, u32)>);
+struct RecentChanges(VecDeque<(u64, u32)>);
 
-impl History {
+impl RecentChanges {
     /// The longest period of a policy that the Kubernetes API allows, in seconds.
     const LONGEST_S: u64 = 1800;
 
@@ -137,8 +137,8 @@ struct Controller<'a> {
     /// The recent recommendations as `(second, replicas)`,
     /// as long as one of the stabilization windows includes them.
     recommended: VecDeque<(u64, u32)>,
-    ups: History,
-    downs: History,
+    ups: RecentChanges,
+    downs: RecentChanges,
 }
 
 impl Controller<'_> {
@@ -262,8 +262,12 @@ pub fn replay<'a>(
     let sync = SYNC.as_secs();
     let length = step.as_secs().max(1).saturating_mul(load.len().saturating_sub(1) as u64);
     let mut fleet = Fleet { ready: replicas.max(1), starting: VecDeque::new() };
-    let mut controller =
-        Controller { spec, recommended: VecDeque::new(), ups: History::default(), downs: History::default() };
+    let mut controller = Controller {
+        spec,
+        recommended: VecDeque::new(),
+        ups: RecentChanges::default(),
+        downs: RecentChanges::default(),
+    };
     let mut seen: VecDeque<f64> = VecDeque::new();
     let mut outcome = Outcome::default();
     let (mut next, mut floor, mut used, mut under_s) = (0, 0, 0.0, 0u64);

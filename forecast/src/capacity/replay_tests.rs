@@ -8,7 +8,12 @@ fn pod(start_up: u64) -> Pod {
 }
 
 fn controller(spec: &Autoscaler) -> Controller<'_> {
-    Controller { spec, recommended: VecDeque::new(), ups: History::default(), downs: History::default() }
+    Controller {
+        spec,
+        recommended: VecDeque::new(),
+        ups: RecentChanges::default(),
+        downs: RecentChanges::default(),
+    }
 }
 
 #[test]
@@ -58,8 +63,8 @@ fn policies_limit_the_change_within_their_period() {
     spec.down = Rules {
         window: Duration::ZERO,
         policies: vec![
-            Policy { change: Change::Pods(2), period: MINUTE },
-            Policy { change: Change::Percent(10), period: MINUTE },
+            Policy { change: ScalingAmount::Pods(2), period: MINUTE },
+            Policy { change: ScalingAmount::Percent(10), period: MINUTE },
         ],
         select: Select::Min,
     };

@@ -12,13 +12,13 @@ const SHARPNESS: f64 = 3.5;
 const NEGLIGIBLE: f64 = 1e-6;
 
 /// The origins of the backtest, and how many steps to forecast from each of them.
-pub(crate) struct Plan {
+pub(crate) struct Origins {
     /// Positions in the history, ascending. Members are fitted only to values before the first one.
     pub origins: Vec<usize>,
     pub steps: usize,
 }
 
-impl Plan {
+impl Origins {
     /// Plans test periods that overlap by half and cover the last four horizons.
     /// A short history gets fewer and shorter ones.
     pub fn new(length: usize, horizon: usize) -> Self {
@@ -27,12 +27,12 @@ impl Plan {
         let stride = steps.div_ceil(2);
         let count = (span - steps) / stride + 1;
         let origins = (0..count).rev().map(|back| length - steps - back * stride).collect();
-        Plan { origins, steps }
+        Origins { origins, steps }
     }
 }
 
 /// The results of a backtest. Each matrix has one row per origin and one column per step.
-pub(crate) struct Trial {
+pub(crate) struct BacktestResults {
     /// The actual values. Gaps are NaN.
     pub actual: Array2<f64>,
     pub forecasts: Vec<Array2<f64>>,
@@ -42,11 +42,11 @@ pub(crate) struct Trial {
     pub weights: Array1<f64>,
 }
 
-impl Trial {
+impl BacktestResults {
     /// Runs the backtest.
     /// `observed` is the history with its gaps, and `floor` is the smallest possible value.
     pub fn run(
-        plan: &Plan,
+        plan: &Origins,
         members: &[Fitted],
         histories: &[History],
         observed: &Array1<f64>,
@@ -80,7 +80,7 @@ impl Trial {
             row.assign(&combine(forecasts.iter().map(|forecast| forecast.row(origin)), &weights));
         }
         let weights = weights(members, &log_errors);
-        Trial { actual, forecasts, combined, weights }
+        BacktestResults { actual, forecasts, combined, weights }
     }
 }
 

@@ -13,7 +13,7 @@ use crate::history::{History, Scale};
 use crate::piecewise::{Design, PiecewiseLinear};
 use crate::seasonality::periods;
 use crate::{Backtest, Components, Errors, Member, MemberKind, Options, Series};
-use backtest::{Plan, Trial, combine, errors, naive_error};
+use backtest::{BacktestResults, Origins, combine, errors, naive_error};
 use intervals::coverage;
 use members::{Fitted, learn};
 use ndarray::{Array1, Array2, Zip, s};
@@ -42,7 +42,7 @@ impl Ensemble {
         let scale = Scale::of(series.values.view(), non_negative)?;
         let observed = series.values.mapv(|value| scale.inward(value));
         let length = observed.len();
-        let plan = Plan::new(length, options.horizon);
+        let plan = Origins::new(length, options.horizon);
         let learned = plan.origins[0];
         let filled = fill(observed.clone());
         let periods = periods(&options.seasons, series, &filled, learned);
@@ -69,7 +69,7 @@ impl Ensemble {
         early.retain(|one| members.iter().any(|member| member.is(one)));
         members.retain(|member| early.iter().any(|one| one.is(member)));
         let floor = if non_negative { scale.inward(0.0) } else { f64::NEG_INFINITY };
-        let trial = Trial::run(&plan, &early, &histories, &observed, floor);
+        let trial = BacktestResults::run(&plan, &early, &histories, &observed, floor);
 
         let naive = naive_error(observed.slice(s![..learned]), periods.first().copied().unwrap_or(1));
         let naive = scale.outward_difference(naive);

@@ -1,7 +1,7 @@
 //! Converts serious findings of inspections to events,
 //! so that Petrel opens incidents and applies rules.
 
-use super::{Checked, Found};
+use super::{Checked, StoredFinding};
 use crate::event::{Event, Evidence, Fingerprint, Origin, Severity, State, Subject, Workload};
 use crate::intake::kubernetes::new_event;
 use actions::inspection::Advice;
@@ -23,8 +23,8 @@ pub fn source(cluster: &str) -> String {
 
 /// Converts a finding to an event. The event always starts now, even if the finding is older.
 /// Otherwise it could look outdated after somebody had accepted the finding for a while.
-pub fn event(cluster: &str, check: &str, advice: &Advice, found: &Found, now: Timestamp) -> Event {
-    let Found { id, namespace, kind, name, detail, .. } = found;
+pub fn event(cluster: &str, check: &str, advice: &Advice, found: &StoredFinding, now: Timestamp) -> Event {
+    let StoredFinding { id, namespace, kind, name, detail, .. } = found;
     let named = |wanted: &str| (kind == wanted).then(|| name.clone());
     let is_workload = WORKLOADS.contains(&kind.as_str());
     let labels = [("cluster", cluster), (CHECK, check), ("kind", kind.as_str()), ("name", name.as_str())];

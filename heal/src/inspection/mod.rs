@@ -6,7 +6,7 @@ mod own;
 mod result;
 mod selection;
 
-pub use result::{Checked, Findings, Found};
+pub use result::{Checked, Findings, StoredFinding};
 pub use selection::Selection;
 
 use crate::healer::Healer;

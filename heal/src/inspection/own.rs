@@ -1,7 +1,7 @@
 //! Evaluates the conditions that users define in inspections: PromQL queries,
 //! and commands in the sandbox or on nodes.
 
-use super::{Found, event::event};
+use super::{StoredFinding, event::event};
 use crate::healer::Healer;
 use crate::language::{
     ast::{Condition, Inspection, InspectionCheck},
@@ -87,7 +87,7 @@ async fn look(
         name,
         detail: String::new(),
     };
-    let event = event(cluster, "", &advice, &Found::new(cluster, &finding, now), now);
+    let event = event(cluster, "", &advice, &StoredFinding::new(cluster, &finding, now), now);
     let found = answer(healer, condition, &event).await;
     let (severity, detail) = match found.outcome {
         Answered::Yes => return None,

@@ -32,11 +32,11 @@ pub struct Checked {
 pub struct Findings {
     #[serde(flatten)]
     pub advice: Advice,
-    pub objects: Vec<Found>,
+    pub objects: Vec<StoredFinding>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Found {
+pub struct StoredFinding {
     /// The id of the finding. It is the same in every inspection.
     pub id: Fingerprint,
     pub namespace: Option<String>,
@@ -50,12 +50,12 @@ pub struct Found {
     pub accepted: Option<Accepted>,
 }
 
-impl Found {
-    pub(super) fn new(cluster: &str, finding: &Finding, since: Timestamp) -> Found {
+impl StoredFinding {
+    pub(super) fn new(cluster: &str, finding: &Finding, since: Timestamp) -> StoredFinding {
         let Finding { advice, namespace, kind, name, detail } = finding.clone();
         let place = [("kind", &*kind), ("namespace", namespace.as_deref().unwrap_or("")), ("name", &*name)];
         let id = Fingerprint::new(Origin::Finding, &advice.name, cluster, place);
-        Found { id, namespace, kind, name, detail, since, accepted: None }
+        StoredFinding { id, namespace, kind, name, detail, since, accepted: None }
     }
 
     /// Returns the first eight characters of the id, for use in commands.
@@ -87,7 +87,7 @@ impl Checked {
         let mut seen = BTreeSet::new();
         let mut groups: BTreeMap<(Reverse<u8>, String), Findings> = BTreeMap::new();
         for one in found {
-            let mut object = Found::new(cluster, &one, now);
+            let mut object = StoredFinding::new(cluster, &one, now);
             if !seen.insert(object.id) {
                 continue;
             }
@@ -105,20 +105,20 @@ impl Checked {
     }
 
     /// Returns the findings that did not exist in earlier inspections.
-    pub fn new_ones(&self) -> impl Iterator<Item = &Found> {
+    pub fn new_ones(&self) -> impl Iterator<Item = &StoredFinding> {
         let all = self.findings.iter().flat_map(|one| &one.objects);
         all.filter(|one| one.since == self.at)
     }
 
     /// Keeps only the findings that `keep` selects, also in `solved`.
-    pub fn only(mut self, keep: impl Fn(&Found) -> bool) -> Checked {
+    pub fn only(mut self, keep: impl Fn(&StoredFinding) -> bool) -> Checked {
         self.findings = only(self.findings, &keep);
         self.solved = only(self.solved, &keep);
         self
     }
 }
 
-fn only(mut all: Vec<Findings>, keep: impl Fn(&Found) -> bool) -> Vec<Findings> {
+fn only(mut all: Vec<Findings>, keep: impl Fn(&StoredFinding) -> bool) -> Vec<Findings> {
     all.iter_mut().for_each(|one| one.objects.retain(&keep));
     all.retain(|one| !one.objects.is_empty());
     all

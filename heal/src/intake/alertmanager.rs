@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 /// A webhook message. Unknown fields are ignored, because new versions of the senders add fields.
 #[derive(Deserialize)]
-struct Message {
+struct AlertmanagerMessage {
     #[serde(default)]
     version: String,
     #[serde(default, rename = "truncatedAlerts")]
@@ -52,7 +52,7 @@ struct Alert {
 /// Converts all alerts of a message to events. A malformed alert does not affect the others.
 pub fn read(body: &[u8], context: Context<'_>) -> Result<Batch, ReadError> {
     let what = "alerts";
-    let message: Message = json::read(body).map_err(|source| ReadError::Json { what, source })?;
+    let message: AlertmanagerMessage = json::read(body).map_err(|source| ReadError::Json { what, source })?;
     let grafana = message.org.is_some();
     if !grafana && message.version != "4" {
         let why = format!(

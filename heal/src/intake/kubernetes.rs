@@ -1,14 +1,14 @@
 //! Converts the problems that a cluster watcher finds to events, and events back to problems.
 
 use crate::event::{Event, Evidence, Fingerprint, Origin, Severity, State, Subject, Workload};
-use actions::owner::Home;
-use actions::watcher::{CONTROLLERS, Change, Problem, ProblemKey, ProblemKind};
+use actions::owner::PodPlacement;
+use actions::watcher::{CONTROLLERS, Problem, ProblemChange, ProblemKey, ProblemKind};
 use jiff::Timestamp;
 use ledger::NewEvent;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
-/// Returns the source of all events from the watcher of a cluster.
+/// Returns the source name for a cluster watcher's events, such as `kubernetes/prod-eu`.
 pub fn source(cluster: &str) -> String {
     format!("kubernetes/{cluster}")
 }
@@ -48,10 +48,10 @@ fn part_label(key: &ProblemKey) -> (String, &str) {
 /// Converts a change of a problem to an event. `epoch` is the epoch of the watcher's lease.
 /// It makes the event new,
 /// even if an earlier watcher reported the same problem and somebody has closed it.
-pub fn event(cluster: &str, change: &Change, epoch: i64, now: Timestamp) -> Event {
+pub fn event(cluster: &str, change: &ProblemChange, epoch: i64, now: Timestamp) -> Event {
     let (problem, state) = match change {
-        Change::Began(problem) => (problem, State::Firing),
-        Change::Ended(problem) => (problem, State::Resolved),
+        ProblemChange::Began(problem) => (problem, State::Firing),
+        ProblemChange::Ended(problem) => (problem, State::Resolved),
     };
     let Problem { key, since, message, home } = problem;
     let is_of_node = key.kind.is_of_node();
@@ -119,7 +119,7 @@ pub fn problem(event: &Event) -> Option<Problem> {
     };
     let key = ProblemKey { kind, namespace: subject.namespace.clone().unwrap_or_default(), object, part };
     let workload = subject.workload.as_ref();
-    let home = Home {
+    let home = PodPlacement {
         workload: workload.map(|workload| (workload.kind.clone(), workload.name.clone())),
         node: subject.node.clone(),
     };
@@ -153,7 +153,7 @@ mod tests {
                 },
                 since: Timestamp::from_second(1_800_000_000).unwrap(),
                 message: "back-off 10s".into(),
-                home: Home { workload, node: Some("n1".into()) },
+                home: PodPlacement { workload, node: Some("n1".into()) },
             }
         };
         ProblemKind::ALL.map(of).into()
@@ -162,7 +162,7 @@ mod tests {
     #[test]
     fn the_next_watcher_gets_the_problems_back_from_their_events() {
         for expected in problems() {
-            let event = event("prod", &Change::Began(expected.clone()), 1, Timestamp::now());
+            let event = event("prod", &ProblemChange::Began(expected.clone()), 1, Timestamp::now());
             assert_eq!(problem(&event), Some(expected));
         }
     }
@@ -171,16 +171,16 @@ mod tests {
     fn the_events_about_the_start_and_the_end_of_a_problem_have_the_same_fingerprint() {
         let now = Timestamp::from_second(1_800_000_030).unwrap();
         for problem in problems() {
-            let began = event("prod", &Change::Began(problem.clone()), 1, now);
+            let began = event("prod", &ProblemChange::Began(problem.clone()), 1, now);
             let moved = match problem.key.kind.is_of_node() {
                 true => problem.clone(),
                 false => Problem {
-                    home: Home { node: Some("n2".into()), ..problem.home.clone() },
+                    home: PodPlacement { node: Some("n2".into()), ..problem.home.clone() },
                     ..problem.clone()
                 },
             };
-            let ended = event("prod", &Change::Ended(moved), 1, now);
-            let again = event("prod", &Change::Began(problem), 2, now);
+            let ended = event("prod", &ProblemChange::Ended(moved), 1, now);
+            let again = event("prod", &ProblemChange::Began(problem), 2, now);
             assert_eq!(began.fingerprint, again.fingerprint);
             assert_ne!(
                 new_event(began.clone()).key,
@@ -190,7 +190,8 @@ mod tests {
             assert_eq!((began.fingerprint, ended.ended), (ended.fingerprint, Some(now)));
             assert_ne!(new_event(began).key, new_event(ended).key);
         }
-        let fingerprint = |problem| event("prod", &Change::Began(problem), 1, now).fingerprint.to_string();
+        let fingerprint =
+            |problem| event("prod", &ProblemChange::Began(problem), 1, now).fingerprint.to_string();
         let fingerprints: BTreeSet<String> = problems().into_iter().map(fingerprint).collect();
         assert_eq!(fingerprints.len(), ProblemKind::ALL.len(), "each problem has its own fingerprint");
     }

@@ -7,7 +7,7 @@ use super::kubernetes::{self, lease_name};
 use super::unwatched;
 use crate::healer::Healer;
 use actions::cluster::Cluster;
-use actions::watcher::{Change, News, Watcher, find_workload};
+use actions::watcher::{ProblemChange, WatchUpdate, Watcher, find_workload};
 use jiff::Timestamp;
 use ledger::{ClusterEvent, Lease, NewEvent, Ticker, supervise};
 use std::time::{Duration, Instant};
@@ -102,7 +102,7 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64) -> String {
     tracing::info!(cluster = name, "started watching a cluster");
     let mut checked: Option<Instant> = None;
     loop {
-        let News { problems, mut inventory, events } = watcher.next().await;
+        let WatchUpdate { problems, mut inventory, events } = watcher.next().await;
         if cluster.is_watched() && !problems.is_empty() {
             report(healer, cluster, &source, problems, epoch).await;
         }
@@ -142,9 +142,15 @@ async fn store_events(healer: &Healer, events: &[ClusterEvent]) {
     }
 }
 
-async fn report(healer: &Healer, cluster: &Cluster, source: &str, mut problems: Vec<Change>, epoch: i64) {
+async fn report(
+    healer: &Healer,
+    cluster: &Cluster,
+    source: &str,
+    mut problems: Vec<ProblemChange>,
+    epoch: i64,
+) {
     for change in &mut problems {
-        if let Change::Began(problem) = change {
+        if let ProblemChange::Began(problem) = change {
             find_workload(cluster, problem).await;
         }
     }

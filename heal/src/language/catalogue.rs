@@ -2,7 +2,7 @@
 //! A few other steps exist only in rules.
 
 use super::ast::Subject;
-use actions::catalogue::{self, Action, Definition, Place, built_in};
+use actions::catalogue::{self, Action, Definition, ParameterPosition, built_in};
 use actions::objects::parse_target;
 use actions::runbook::Runbook;
 use ledger::Risk;
@@ -65,7 +65,7 @@ impl Shape {
     fn of_action(definition: &Definition) -> Shape {
         let subjects = subjects(definition.targets.kinds);
         let is_first = |one: &&catalogue::Parameter| {
-            one.place == Place::AfterTarget && one.kind == catalogue::Kind::Text
+            one.place == ParameterPosition::AfterTarget && one.kind == catalogue::Kind::Text
         };
         let (first, rest): (Vec<_>, Vec<_>) = definition.parameters.iter().partition(is_first);
         let has_event_target = !subjects.is_empty();
@@ -206,7 +206,9 @@ fn subjects(kinds: &[&str]) -> Vec<Subject> {
 /// and rules write two arguments: `container: "app", image: "nginx:1"`.
 fn halves(one: &catalogue::Parameter) -> Option<(&'static str, &'static str)> {
     match one.kind {
-        catalogue::Kind::KeyValue(key, value) if one.place == Place::AfterTarget => Some((key, value)),
+        catalogue::Kind::KeyValue(key, value) if one.place == ParameterPosition::AfterTarget => {
+            Some((key, value))
+        }
         _ => None,
     }
 }

@@ -1,5 +1,5 @@
 //! The lexer: splits the text of a rule file into tokens. It never fails.
-//! Invalid text becomes a [`Kind::Bad`] token and a problem.
+//! Invalid text becomes a [`TokenKind::Bad`] token and a problem.
 
 use super::ast::Line;
 use super::problem::{Problems, shown};
@@ -13,7 +13,7 @@ use winnow::{LocatingSlice, Parser};
 
 #[derive(Clone, Debug)]
 pub(super) struct Token<'s> {
-    pub kind: Kind<'s>,
+    pub kind: TokenKind<'s>,
     pub span: Span,
     /// Comments on the lines before this token.
     pub before: Vec<Line>,
@@ -24,7 +24,7 @@ pub(super) struct Token<'s> {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Kind<'s> {
+pub(super) enum TokenKind<'s> {
     Word(&'s str),
     Text(String),
     /// A number. It is never negative or infinite.
@@ -40,18 +40,18 @@ pub(super) enum Kind<'s> {
     End,
 }
 
-impl fmt::Display for Kind<'_> {
+impl fmt::Display for TokenKind<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Kind::Word(word) => write!(f, "`{}`", shown(word)),
-            Kind::Text(text) => write!(f, "the text \"{}\"", shown(text)),
-            Kind::Number(number) => write!(f, "the number {number}"),
-            Kind::Percent(number) => write!(f, "the percentage {number}%"),
-            Kind::Duration(duration) => write!(f, "the duration {}", duration::show(*duration)),
-            Kind::Size(bytes) => write!(f, "the size {}", size::show(*bytes)),
-            Kind::Sign(sign) => write!(f, "`{sign}`"),
-            Kind::Bad => f.write_str("something unreadable"),
-            Kind::End => f.write_str("the end of the file"),
+            TokenKind::Word(word) => write!(f, "`{}`", shown(word)),
+            TokenKind::Text(text) => write!(f, "the text \"{}\"", shown(text)),
+            TokenKind::Number(number) => write!(f, "the number {number}"),
+            TokenKind::Percent(number) => write!(f, "the percentage {number}%"),
+            TokenKind::Duration(duration) => write!(f, "the duration {}", duration::show(*duration)),
+            TokenKind::Size(bytes) => write!(f, "the size {}", size::show(*bytes)),
+            TokenKind::Sign(sign) => write!(f, "`{sign}`"),
+            TokenKind::Bad => f.write_str("something unreadable"),
+            TokenKind::End => f.write_str("the end of the file"),
         }
     }
 }
@@ -63,7 +63,7 @@ const SIGNS: [&str; 20] = [
 
 type Input<'s> = LocatingSlice<&'s str>;
 
-/// Splits a text into tokens. The last token is always [`Kind::End`].
+/// Splits a text into tokens. The last token is always [`TokenKind::End`].
 pub(super) fn lex<'s>(source: &'s str, problems: &mut Problems) -> Vec<Token<'s>> {
     let mut input = LocatingSlice::new(source);
     let mut tokens: Vec<Token<'s>> = Vec::new();
@@ -72,8 +72,9 @@ pub(super) fn lex<'s>(source: &'s str, problems: &mut Problems) -> Vec<Token<'s>
     loop {
         let gap = gap(&mut input, &mut tokens);
         let start = input.current_token_start();
-        let kind = if input.is_empty() || problems.full() { Kind::End } else { token(&mut input, problems) };
-        let end = kind == Kind::End;
+        let kind =
+            if input.is_empty() || problems.full() { TokenKind::End } else { token(&mut input, problems) };
+        let end = kind == TokenKind::End;
         let span = Span { start, end: input.previous_token_end().max(start) };
         tokens.push(Token { kind, span, before: gap.comments, after: None, indent: gap.indent });
         if end {
@@ -122,7 +123,7 @@ fn gap<'s>(input: &mut Input<'s>, tokens: &mut [Token<'s>]) -> Gap {
             Some(token)
                 if gap.indent.is_none()
                     && token.after.is_none()
-                    && !matches!(token.kind, Kind::Sign("{" | "[" | "(")) =>
+                    && !matches!(token.kind, TokenKind::Sign("{" | "[" | "(")) =>
             {
                 token.after = Some(comment);
             }
@@ -131,7 +132,7 @@ fn gap<'s>(input: &mut Input<'s>, tokens: &mut [Token<'s>]) -> Gap {
     }
 }
 
-fn token<'s>(input: &mut Input<'s>, problems: &mut Problems) -> Kind<'s> {
+fn token<'s>(input: &mut Input<'s>, problems: &mut Problems) -> TokenKind<'s> {
     let start = input.current_token_start();
     let first = input.chars().next().unwrap_or_default();
     if first == '"' {
@@ -141,11 +142,11 @@ fn token<'s>(input: &mut Input<'s>, problems: &mut Problems) -> Kind<'s> {
         return number(input, problems);
     }
     if first.is_alphabetic() || first == '_' {
-        return word(input).map_or(Kind::Bad, Kind::Word);
+        return word(input).map_or(TokenKind::Bad, TokenKind::Word);
     }
     for sign in SIGNS {
         if opt::<_, _, EmptyError, _>(sign).parse_next(input).unwrap_or_default().is_some() {
-            return Kind::Sign(sign);
+            return TokenKind::Sign(sign);
         }
     }
     let _ = any::<_, EmptyError>.parse_next(input);
@@ -168,7 +169,7 @@ fn token<'s>(input: &mut Input<'s>, problems: &mut Problems) -> Kind<'s> {
             .parse_next(input);
         let _ = opt::<_, _, EmptyError, _>(one_of(['\'', '`', '“', '”'])).parse_next(input);
     }
-    Kind::Bad
+    TokenKind::Bad
 }
 
 fn word<'s>(input: &mut Input<'s>) -> Option<&'s str> {
@@ -177,7 +178,7 @@ fn word<'s>(input: &mut Input<'s>) -> Option<&'s str> {
 
 /// Reads a number, percentage, duration or size, such as `0.05`, `1e-3`,
 /// `99.9%`, `1h30m` or `64MiB`.
-fn number<'s>(input: &mut Input<'s>, problems: &mut Problems) -> Kind<'s> {
+fn number<'s>(input: &mut Input<'s>, problems: &mut Problems) -> TokenKind<'s> {
     let start = input.current_token_start();
     let digits = |c: char| c.is_ascii_digit();
     let exponent = (one_of(['e', 'E']), opt(one_of(['+', '-'])), take_while(1.., digits));
@@ -191,28 +192,28 @@ fn number<'s>(input: &mut Input<'s>, problems: &mut Problems) -> Kind<'s> {
     let whole = format!("{decimal}{letters}");
     let read = if letters.is_empty() {
         match decimal.parse::<f64>() {
-            Ok(number) if number.is_finite() && percent => Ok(Kind::Percent(number)),
-            Ok(number) if number.is_finite() => Ok(Kind::Number(number)),
+            Ok(number) if number.is_finite() && percent => Ok(TokenKind::Percent(number)),
+            Ok(number) if number.is_finite() => Ok(TokenKind::Number(number)),
             _ => Err("that number is too large".to_string()),
         }
     } else if let Some(bytes) = size::parse(decimal, letters) {
-        Ok(Kind::Size(bytes))
+        Ok(TokenKind::Size(bytes))
     } else if decimal.contains(['.', 'e', 'E']) {
         Err("a duration has whole numbers: write `1h30m`, not `1.5h`".to_string())
     } else {
-        duration::parse(&whole).map(Kind::Duration)
+        duration::parse(&whole).map(TokenKind::Duration)
     };
     read.unwrap_or_else(|why| {
         problems.push(
             Problem::error(span, format!("`{}` is neither a number nor a duration", shown(&whole)))
                 .label(why),
         );
-        Kind::Bad
+        TokenKind::Bad
     })
 }
 
 /// Reads a text in double quotes. It must end on the same line.
-fn text<'s>(input: &mut Input<'s>, problems: &mut Problems) -> Kind<'s> {
+fn text<'s>(input: &mut Input<'s>, problems: &mut Problems) -> TokenKind<'s> {
     let start = input.current_token_start();
     let mut value = String::new();
     let mut good = true;
@@ -226,7 +227,7 @@ fn text<'s>(input: &mut Input<'s>, problems: &mut Problems) -> Kind<'s> {
         match input.chars().next() {
             Some('"') => {
                 let _ = any::<_, EmptyError>.parse_next(input);
-                return if good { Kind::Text(value) } else { Kind::Bad };
+                return if good { TokenKind::Text(value) } else { TokenKind::Bad };
             }
             Some('\\') => {
                 let _ = any::<_, EmptyError>.parse_next(input);
@@ -246,7 +247,7 @@ fn text<'s>(input: &mut Input<'s>, problems: &mut Problems) -> Kind<'s> {
                         .label("it begins here")
                         .help("close it with `\"` on the same line; a line break inside is written `\\n`"),
                 );
-                return Kind::Bad;
+                return TokenKind::Bad;
             }
         }
     }

@@ -5,7 +5,7 @@ use crate::event::Event;
 use crate::healer::Healer;
 use crate::language::ast::{Condition, Pod, Subject, Which};
 use crate::language::pattern;
-use crate::rules::{Answer, Found, Outcome};
+use crate::rules::{ConditionResult, Observation, Outcome};
 use actions::cluster::{Cluster, Clusters};
 use actions::lines::Matching;
 use actions::metric::{Measured, Range, Reading};
@@ -26,18 +26,18 @@ const SAMPLES: u32 = 20;
 const MIN_STEP: Duration = Duration::from_secs(5);
 
 /// Evaluates a condition for the object that an event is about.
-pub async fn answer(healer: &Healer, condition: &Condition, event: &Event) -> Answer {
+pub async fn answer(healer: &Healer, condition: &Condition, event: &Event) -> ConditionResult {
     let timeout = match condition {
         Condition::Exec { .. } => EXEC_TIMEOUT,
         Condition::Log { .. } => LOG_TIMEOUT,
         Condition::Promql { .. } | Condition::Status { .. } => TIMEOUT,
     };
     let found = tokio::time::timeout(timeout, find(healer, condition, event)).await;
-    let late = || Found::Nothing(format!("no answer within {} s", timeout.as_secs()));
+    let late = || Observation::Nothing(format!("no answer within {} s", timeout.as_secs()));
     condition.answer(&found.unwrap_or_else(|_| late()))
 }
 
-async fn find(healer: &Healer, condition: &Condition, event: &Event) -> Found {
+async fn find(healer: &Healer, condition: &Condition, event: &Event) -> Observation {
     match condition {
         Condition::Promql { query, lasting, .. } => {
             let lasting = lasting.as_ref().map(|length| length.value);
@@ -45,14 +45,14 @@ async fn find(healer: &Healer, condition: &Condition, event: &Event) -> Found {
         }
         Condition::Exec { pod, command, .. } => match exec(healer, pod.as_ref(), &command.value, event).await
         {
-            Ok(output) => Found::Output(output),
-            Err(why) => Found::Nothing(why),
+            Ok(output) => Observation::Output(output),
+            Err(why) => Observation::Nothing(why),
         },
         Condition::Log { pattern, within, .. } => {
             match log(healer, &pattern.value, within.value, event).await {
-                Ok(Matching { lines, whole: true }) => Found::Count(lines),
-                Ok(Matching { lines, whole: false }) => Found::AtLeast(lines),
-                Err(why) => Found::Nothing(why),
+                Ok(Matching { lines, whole: true }) => Observation::Count(lines),
+                Ok(Matching { lines, whole: false }) => Observation::AtLeast(lines),
+                Err(why) => Observation::Nothing(why),
             }
         }
         Condition::Status { subject, name, .. } => status(healer, subject.value, &name.value, event).await,
@@ -92,7 +92,7 @@ async fn exec(healer: &Healer, pod: Option<&Pod>, line: &str, event: &Event) -> 
         Which::Subject(Subject::Node) => return Err("a node is not a pod; leave out `in pod(…)`".into()),
     };
     let container = pod.container.as_ref().map(|container| container.value.as_str());
-    let place = script::Place { cluster: &cluster, namespace, pod: &name, container };
+    let place = script::ExecTarget { cluster: &cluster, namespace, pod: &name, container };
     script::output_in_pod(&healer.ledger, place, &actor, line).await.map_err(|error| error.to_string())
 }
 
@@ -120,7 +120,7 @@ pub async fn promql(
     lasting: Option<Duration>,
     event: &Event,
     now: Timestamp,
-) -> Found {
+) -> Observation {
     let samples = async {
         let cluster = cluster(clusters, event)?;
         let prometheus = cluster.prometheus().map_err(|error| error.to_string())?;
@@ -151,10 +151,10 @@ pub async fn promql(
             None => Ok(samples),
         }
     };
-    samples.await.map_or_else(Found::Nothing, Found::Samples)
+    samples.await.map_or_else(Observation::Nothing, Observation::Samples)
 }
 
-async fn status(healer: &Healer, subject: Subject, name: &str, event: &Event) -> Found {
+async fn status(healer: &Healer, subject: Subject, name: &str, event: &Event) -> Observation {
     let about = &event.subject;
     let object = match subject {
         Subject::Workload => {
@@ -164,16 +164,16 @@ async fn status(healer: &Healer, subject: Subject, name: &str, event: &Event) ->
         Subject::Node => about.node.clone().map(|node| ("Node".into(), node)),
     };
     let Some((kind, object)) = object else {
-        return Found::Nothing(format!("the event names no {}", subject.word()));
+        return Observation::Nothing(format!("the event names no {}", subject.word()));
     };
     let cluster = match cluster(&healer.clusters, event) {
         Ok(cluster) => cluster,
-        Err(why) => return Found::Nothing(why),
+        Err(why) => return Observation::Nothing(why),
     };
     match owner::status(&cluster, about.namespace.as_deref(), &kind, &object, name).await {
-        Ok(Some(status)) => Found::Status(status),
-        Ok(None) => Found::Nothing(format!("{kind} {object} has no condition {name}")),
-        Err(error) => Found::Nothing(error.to_string()),
+        Ok(Some(status)) => Observation::Status(status),
+        Ok(None) => Observation::Nothing(format!("{kind} {object} has no condition {name}")),
+        Err(error) => Observation::Nothing(error.to_string()),
     }
 }
 
@@ -183,9 +183,9 @@ fn cluster(clusters: &Clusters, event: &Event) -> Result<Cluster, String> {
 }
 
 /// Checks whether the event's workload is completely rolled out and healthy, for `rollout healthy`.
-pub async fn rollout(healer: &Healer, event: &Event) -> Answer {
+pub async fn rollout(healer: &Healer, event: &Event) -> ConditionResult {
     let Some(workload) = &event.subject.workload else {
-        return Answer { outcome: Outcome::Unknown, why: "the event names no workload".into() };
+        return ConditionResult { outcome: Outcome::Unknown, why: "the event names no workload".into() };
     };
     let looked = match cluster(&healer.clusters, event) {
         Ok(cluster) => {
@@ -198,9 +198,9 @@ pub async fn rollout(healer: &Healer, event: &Event) -> Answer {
         Err(why) => Health::Unknown(why),
     };
     match looked {
-        Health::Healthy => Answer { outcome: Outcome::Yes, why: String::new() },
-        Health::Unhealthy(why) => Answer { outcome: Outcome::No, why },
-        Health::Unknown(why) => Answer { outcome: Outcome::Unknown, why },
+        Health::Healthy => ConditionResult { outcome: Outcome::Yes, why: String::new() },
+        Health::Unhealthy(why) => ConditionResult { outcome: Outcome::No, why },
+        Health::Unknown(why) => ConditionResult { outcome: Outcome::Unknown, why },
     }
 }
 

@@ -11,7 +11,7 @@ use crate::incident::{
     Alert, Attempt, Brake, Braked, Caps, Course, Handling, Next, Reaction, Reason, Situation, Task,
     VerifyClause, hides, past, react,
 };
-use crate::rules::{Answer, Judgement, Known, Outcome, Proposal, Rule, Rules, Verdict};
+use crate::rules::{ConditionResult, Judgement, Outcome, Proposal, Rule, RuleFacts, Rules, Verdict};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{HealingChange, HealingEntry, HealingState, RequestId};
 use serde_json::json;
@@ -26,7 +26,7 @@ const IDLE: SignedDuration = SignedDuration::from_mins(10);
 #[derive(Default)]
 pub struct Facts {
     /// Results of the `when` conditions, by alert and rule title.
-    pub answers: HashMap<(Fingerprint, String), Vec<Answer>>,
+    pub answers: HashMap<(Fingerprint, String), Vec<ConditionResult>>,
     /// Number of replicas of the workload of each alert.
     pub replicas: HashMap<Fingerprint, u32>,
 }
@@ -85,7 +85,7 @@ impl Decider<'_> {
         let key = (event.fingerprint, rule.title.clone());
         let answers = self.facts.answers.get(&key).map_or(&[][..], Vec::as_slice);
         let replicas = self.facts.replicas.get(&event.fingerprint).copied();
-        rule.judge(event, Known { answers, past: &past, replicas, now: self.now })
+        rule.judge(event, RuleFacts { answers, past: &past, replicas, now: self.now })
     }
 
     fn apply(&self, judgement: &Judgement, alert: &Alert, event: &Event) -> Decision {

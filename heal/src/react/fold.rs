@@ -5,7 +5,7 @@ use super::audit::{actor, actor_of, headline};
 use super::owners::Owners;
 use crate::event::{Event, Fingerprint, State};
 use crate::healer::{Healer, Rooms};
-use crate::incident::{Alert, Change, Group, Handling, Incident, STORM_INCIDENTS, file};
+use crate::incident::{Alert, Change, Group, Handling, Incident, STORM_INCIDENTS, assign_to_incident};
 use jiff::Timestamp;
 use ledger::{
     AlertRow, Fold, FoldState, Folded, HealingEntry, IncidentId, IncidentRow, Result, Ticker, WaitingEvent,
@@ -85,7 +85,7 @@ async fn fold_batch(
 }
 
 fn apply_events(state: FoldState, events: &HashMap<i64, Event>, rooms: &Rooms, now: Timestamp) -> Folded {
-    let mut draft = Draft::new(state.alerts, state.incidents);
+    let mut draft = FoldBatch::new(state.alerts, state.incidents);
     for event in state.events.iter().filter_map(|id| events.get(id)) {
         let (alert, change) = match draft.alerts.remove(&event.fingerprint) {
             Some(alert) => alert.hear(event, now),
@@ -105,7 +105,7 @@ fn apply_events(state: FoldState, events: &HashMap<i64, Event>, rooms: &Rooms, n
 
 /// Alerts and incidents while events are being applied to them.
 #[derive(Default)]
-struct Draft {
+struct FoldBatch {
     alerts: HashMap<Fingerprint, Alert>,
     incidents: HashMap<IncidentId, Incident>,
     open: HashMap<Group, IncidentId>,
@@ -122,13 +122,13 @@ struct ChangedAlert {
     has_begun: bool,
 }
 
-impl Draft {
-    fn new(alerts: Vec<Alert>, incidents: Vec<Incident>) -> Draft {
-        Draft {
+impl FoldBatch {
+    fn new(alerts: Vec<Alert>, incidents: Vec<Incident>) -> FoldBatch {
+        FoldBatch {
             open: incidents.iter().map(|incident| (incident.group.clone(), incident.id)).collect(),
             alerts: alerts.into_iter().map(|alert| (alert.fingerprint, alert)).collect(),
             incidents: incidents.into_iter().map(|incident| (incident.id, incident)).collect(),
-            ..Draft::default()
+            ..FoldBatch::default()
         }
     }
 
@@ -138,7 +138,7 @@ impl Draft {
             alert.incident.and_then(|id| self.incidents.get(&id)).filter(|incident| incident.end.is_none());
         let open = own.or_else(|| self.incidents.get(self.open.get(&group)?)).cloned();
         let fresh = IncidentId::new();
-        let (alert, incident) = file(alert, change, open, group, fresh, now);
+        let (alert, incident) = assign_to_incident(alert, change, open, group, fresh, now);
         if let Some(incident) = incident {
             if incident.id == fresh
                 && let Some(event) = &firing

@@ -3,7 +3,7 @@
 
 use crate::event::{Event, Workload};
 use crate::healer::Healer;
-use actions::owner::{self, Home};
+use actions::owner::{self, PodPlacement};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ const FRESH_WITHOUT_POD: Duration = Duration::from_secs(1);
 /// The timeout for listing pods. After a timeout, the event is grouped by its name and namespace.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-type Pods = Arc<BTreeMap<String, Home>>;
+type Pods = Arc<BTreeMap<String, PodPlacement>>;
 /// Lists of pods by cluster and namespace, each with the time when it was read.
 type Cache = HashMap<(String, String), (Instant, Pods)>;
 

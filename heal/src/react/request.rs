@@ -9,7 +9,7 @@ use ledger::{Result, Target};
 use serde_json::{Map, Value};
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Asked {
+pub struct StepRequest {
     pub action: &'static str,
     pub parameters: Value,
     pub target: Target,
@@ -23,7 +23,7 @@ pub async fn asked(
     step: &str,
     target: Option<&Target>,
     parameters: &Map<String, Value>,
-) -> Result<Asked, String> {
+) -> Result<StepRequest, String> {
     let target = target.ok_or_else(|| format!("`{step}` needs a target"))?;
     let runbook = action(&step.replace('_', "-")).filter(|action| action.is_runbook());
     let kind = match (target.kind.as_str(), runbook) {
@@ -41,7 +41,7 @@ pub async fn asked(
     let namespace = target.namespace.as_deref().filter(|_| is_namespaced);
     let target = Target::new(target.cluster.as_str(), namespace, named.kind, named.name);
     let line = action.definition().line(&target, &parameters);
-    Ok(Asked { action: action.name(), parameters, target, line })
+    Ok(StepRequest { action: action.name(), parameters, target, line })
 }
 
 /// Returns the kind of a workload that a rule gives only by name.

@@ -1,7 +1,7 @@
 //! Evaluates `when` conditions with the data that `react::condition` has read from Prometheus,
 //! commands and logs. Without data, the result is unknown.
 
-use super::outcome::{Answer, Outcome};
+use super::outcome::{ConditionResult, Outcome};
 use crate::language::ast::{Condition, Operator, Value};
 use crate::language::{pattern, shown};
 
@@ -9,7 +9,7 @@ use crate::language::{pattern, shown};
 const MOST_ROWS: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Found {
+pub enum Observation {
     /// For `promql`: the samples of the metric. Without `for`, there is one sample.
     Samples(Vec<f64>),
     /// For `exec`: the output of a successful command.
@@ -26,40 +26,43 @@ pub enum Found {
 
 impl Condition {
     /// Evaluates the condition. The result is unknown if the data has the wrong type.
-    pub fn answer(&self, found: &Found) -> Answer {
+    pub fn answer(&self, found: &Observation) -> ConditionResult {
         match (self, found) {
-            (_, Found::Nothing(why)) => unknown(why.clone()),
-            (Condition::Promql { operator, bound, .. }, Found::Samples(samples)) => {
+            (_, Observation::Nothing(why)) => unknown(why.clone()),
+            (Condition::Promql { operator, bound, .. }, Observation::Samples(samples)) => {
                 numbers(operator.value, bound.value, samples)
             }
-            (Condition::Exec { pattern, operator, value, .. }, Found::Output(output)) => {
+            (Condition::Exec { pattern, operator, value, .. }, Observation::Output(output)) => {
                 printed(&pattern.value, operator.value, &value.value, output)
             }
-            (Condition::Log { operator, count, .. }, Found::Count(lines)) => {
+            (Condition::Log { operator, count, .. }, Observation::Count(lines)) => {
                 // Numbers above 2^53 lose precision as floats, but no log has that many lines.
                 let holds = operator.value.compare(*lines as f64, count.value);
-                Answer { outcome: holds.into(), why: format!("{lines} lines") }
+                ConditionResult { outcome: holds.into(), why: format!("{lines} lines") }
             }
-            (Condition::Log { operator, count, .. }, Found::AtLeast(lines)) => {
+            (Condition::Log { operator, count, .. }, Observation::AtLeast(lines)) => {
                 at_least(operator.value, *lines, count.value)
             }
-            (Condition::Status { name, operator, value, .. }, Found::Status(status)) => {
+            (Condition::Status { name, operator, value, .. }, Observation::Status(status)) => {
                 let same = *status == value.value;
                 let holds = if operator.value == Operator::NotEqual { !same } else { same };
-                Answer { outcome: holds.into(), why: format!("{} is {}", shown(&name.value), shown(status)) }
+                ConditionResult {
+                    outcome: holds.into(),
+                    why: format!("{} is {}", shown(&name.value), shown(status)),
+                }
             }
             _ => unknown("the data does not fit the condition"),
         }
     }
 }
 
-fn unknown(why: impl Into<String>) -> Answer {
-    Answer { outcome: Outcome::Unknown, why: why.into() }
+fn unknown(why: impl Into<String>) -> ConditionResult {
+    ConditionResult { outcome: Outcome::Unknown, why: why.into() }
 }
 
 /// Compares an incomplete number of log lines. The real number can only be higher.
 /// The result is unknown if a higher number could change it.
-fn at_least(operator: Operator, lines: u64, bound: f64) -> Answer {
+fn at_least(operator: Operator, lines: u64, bound: f64) -> ConditionResult {
     let (found, why) = (lines as f64, format!("{lines} lines in the readable part of the logs"));
     let outcome = match operator {
         Operator::Greater | Operator::GreaterOrEqual if operator.compare(found, bound) => Outcome::Yes,
@@ -68,24 +71,24 @@ fn at_least(operator: Operator, lines: u64, bound: f64) -> Answer {
         Operator::NotEqual if found > bound => Outcome::Yes,
         _ => return unknown(format!("{why}; the rest could not be read")),
     };
-    Answer { outcome, why }
+    ConditionResult { outcome, why }
 }
 
-fn numbers(operator: Operator, bound: f64, samples: &[f64]) -> Answer {
+fn numbers(operator: Operator, bound: f64, samples: &[f64]) -> ConditionResult {
     let Some(last) = samples.last() else { return unknown("there is no such metric") };
     if let Some(odd) = samples.iter().find(|sample| !sample.is_finite()) {
         return unknown(format!("the query returned {odd}"));
     }
     match samples.iter().find(|sample| !operator.compare(**sample, bound)) {
-        None => Answer { outcome: Outcome::Yes, why: format!("the value is {last}") },
-        Some(miss) => Answer { outcome: Outcome::No, why: format!("the value is {miss}") },
+        None => ConditionResult { outcome: Outcome::Yes, why: format!("the value is {last}") },
+        Some(miss) => ConditionResult { outcome: Outcome::No, why: format!("the value is {miss}") },
     }
 }
 
 /// Compares the value that a regular expression finds in the output of a command.
 /// If it finds nothing, the output is converted from a table to rows of the form `Header: value`,
 /// and searched again. So `Use%: ([0-9]+)%` finds the column `Use%` in the output of `df`.
-fn printed(expression: &str, operator: Operator, value: &Value, output: &str) -> Answer {
+fn printed(expression: &str, operator: Operator, value: &Value, output: &str) -> ConditionResult {
     let Ok(regex) = pattern::search(expression) else {
         return unknown("the regular expression is not valid");
     };
@@ -110,7 +113,7 @@ fn printed(expression: &str, operator: Operator, value: &Value, output: &str) ->
         },
         (Value::Text(_), _) => return unknown("texts can only be compared for equality"),
     };
-    Answer { outcome, why }
+    ConditionResult { outcome, why }
 }
 
 /// Converts a table to rows of the form `Header: value, Header: value`.
@@ -141,16 +144,16 @@ mod tests {
     use crate::language::parse;
 
     /// Evaluates a condition with the given data. `condition` is a line of a rule.
-    fn answer(condition: &str, found: Found) -> (Outcome, String) {
+    fn answer(condition: &str, found: Observation) -> (Outcome, String) {
         let source = format!("on alert \"A\" {{ {condition}\n then [] }}");
         let (file, problems) = parse(&source);
         assert!(problems.is_empty(), "{problems:?}");
-        let Answer { outcome, why } = file.rules[0].value.when[0].value.answer(&found);
+        let ConditionResult { outcome, why } = file.rules[0].value.when[0].value.answer(&found);
         (outcome, why)
     }
 
     fn printed(condition: &str, output: &str) -> (Outcome, String) {
-        answer(condition, Found::Output(output.into()))
+        answer(condition, Observation::Output(output.into()))
     }
 
     /// The output of `df` on Debian.
@@ -187,28 +190,32 @@ mod tests {
 
     #[test]
     fn a_missing_metric_is_unknown() {
-        let rate = |samples: &[f64]| answer(r#"promql("x") > 0.05"#, Found::Samples(samples.to_vec()));
+        let rate = |samples: &[f64]| answer(r#"promql("x") > 0.05"#, Observation::Samples(samples.to_vec()));
         assert_eq!(rate(&[]), (Outcome::Unknown, "there is no such metric".into()));
         assert_eq!(rate(&[f64::NAN]).0, Outcome::Unknown);
         assert_eq!(rate(&[0.1]), (Outcome::Yes, "the value is 0.1".into()));
         assert_eq!(rate(&[0.1, 0.05, 0.2]), (Outcome::No, "the value is 0.05".into()));
-        let failed = answer(r#"promql("x") > 0.05"#, Found::Nothing("timed out".into()));
+        let failed = answer(r#"promql("x") > 0.05"#, Observation::Nothing("timed out".into()));
         assert_eq!(failed, (Outcome::Unknown, "timed out".into()));
-        assert_eq!(answer(r#"promql("x") > 0.05"#, Found::Count(3)).0, Outcome::Unknown);
+        assert_eq!(answer(r#"promql("x") > 0.05"#, Observation::Count(3)).0, Outcome::Unknown);
     }
 
     #[test]
     fn log_lines_are_counted_and_conditions_compared() {
-        assert_eq!(answer(r#"log("x", within: 5m) >= 3"#, Found::Count(2)), (Outcome::No, "2 lines".into()));
-        assert_eq!(answer(r#"log("x", within: 5m) == 0"#, Found::Count(0)).0, Outcome::Yes);
-        let partly = |condition: &str| answer(condition, Found::AtLeast(3)).0;
+        assert_eq!(
+            answer(r#"log("x", within: 5m) >= 3"#, Observation::Count(2)),
+            (Outcome::No, "2 lines".into())
+        );
+        assert_eq!(answer(r#"log("x", within: 5m) == 0"#, Observation::Count(0)).0, Outcome::Yes);
+        let partly = |condition: &str| answer(condition, Observation::AtLeast(3)).0;
         assert_eq!(partly(r#"log("x", within: 5m) >= 3"#), Outcome::Yes);
         assert_eq!(partly(r#"log("x", within: 5m) == 0"#), Outcome::No);
         assert_eq!(partly(r#"log("x", within: 5m) < 3"#), Outcome::No);
         assert_eq!(partly(r#"log("x", within: 5m) < 4"#), Outcome::Unknown);
         assert_eq!(partly(r#"log("x", within: 5m) >= 4"#), Outcome::Unknown);
-        let ready =
-            |status: &str| answer(r#"condition(node, "Ready") != "True""#, Found::Status(status.into()));
+        let ready = |status: &str| {
+            answer(r#"condition(node, "Ready") != "True""#, Observation::Status(status.into()))
+        };
         assert_eq!(ready("Unknown"), (Outcome::Yes, "Ready is Unknown".into()));
         assert_eq!(ready("True").0, Outcome::No);
     }

@@ -2,7 +2,7 @@
 
 use crate::incident::{Group, Incident};
 use crate::language::{accepts_text, format, parse, parse_duration, quoted, show_duration};
-use actions::catalogue::{Action, Kind, Place, built_in};
+use actions::catalogue::{Action, Kind, ParameterPosition, built_in};
 use actions::cluster::by_word;
 use actions::runbook::Accepts;
 use ledger::Target;
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 /// A request that somebody made during the incident.
 #[derive(Clone, Debug)]
-pub struct Change {
+pub struct ManualRequest {
     pub action: String,
     /// The parameters, as stored in the request.
     pub parameters: Value,
@@ -33,7 +33,7 @@ struct Argument {
 }
 
 /// The parts of the runbook that have been written so far.
-struct Draft<'a> {
+struct DraftParts<'a> {
     /// The target of the runbook. `None` if no change had a suitable target.
     target: Option<&'a Target>,
     /// The name of the target in formulas.
@@ -47,7 +47,7 @@ struct Draft<'a> {
 /// Writes a draft of a runbook. It has valid syntax, and comments show where people must complete
 /// it. `changes` are the requests of people, and `questions` their queries.
 /// Both must be in chronological order.
-pub fn draft(incident: &Incident, changes: &[Change], questions: &[String]) -> String {
+pub fn draft(incident: &Incident, changes: &[ManualRequest], questions: &[String]) -> String {
     let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
     let names = names.join(", ");
     let what = format!("{}: {names} at {}", incident.id.short(), incident.group.place());
@@ -59,20 +59,20 @@ pub fn draft(incident: &Incident, changes: &[Change], questions: &[String]) -> S
         text.push_str("# People looked at:\n");
         questions.iter().for_each(|line| text.push_str(&format!("#   {}\n", plain(line))));
     }
-    let known = |change: &&Change| by_word(&change.target.kind).is_some();
+    let known = |change: &&ManualRequest| by_word(&change.target.kind).is_some();
     let mut callable = changes.iter().filter(|change| change.succeeded && arguments(change).is_some());
     let target = callable.find(known).or_else(|| changes.iter().find(known)).map(|change| &change.target);
     let kind = target.map_or_else(|| kind_of(incident), |target| target.kind.clone());
     let is_many = target.is_some_and(|target| is_many(&target.name));
     let subject = if is_many { "targets".to_string() } else { kind.to_lowercase() };
     let taken = BTreeSet::from([subject.clone()]);
-    let mut draft = Draft { target, subject, parameters: String::new(), taken, steps: String::new() };
+    let mut draft = DraftParts { target, subject, parameters: String::new(), taken, steps: String::new() };
     let groups = groups(changes);
     groups.iter().for_each(|group| draft.add(group));
     if !changes.iter().any(|change| change.succeeded) {
         draft.by_hand("Nobody changed anything through Petrel. Write the first step here");
     }
-    let Draft { subject, parameters, steps, .. } = draft;
+    let DraftParts { subject, parameters, steps, .. } = draft;
     text.push_str(&format!(
         "runbook {} {{\n  about {}\n  target {subject}: {}{}\n{parameters}  then [\n{steps}  ]\n}}\n",
         quoted(&name(&names)),
@@ -84,14 +84,14 @@ pub fn draft(incident: &Incident, changes: &[Change], questions: &[String]) -> S
     if problems.is_empty() { format(&file) } else { text }
 }
 
-impl Draft<'_> {
+impl DraftParts<'_> {
     /// Adds one step for several changes with the same action and target.
-    fn add(&mut self, changes: &[&Change]) {
-        for Change { by, line, succeeded, .. } in changes {
+    fn add(&mut self, changes: &[&ManualRequest]) {
+        for ManualRequest { by, line, succeeded, .. } in changes {
             let result = if *succeeded { "" } else { " (did not succeed)" };
             self.steps.push_str(&format!("    # {}{result}\n", plain(&format!("{by}: {line}"))));
         }
-        let done: Vec<&Change> = changes.iter().copied().filter(|change| change.succeeded).collect();
+        let done: Vec<&ManualRequest> = changes.iter().copied().filter(|change| change.succeeded).collect();
         let Some(last) = done.last() else { return };
         let Some(arguments) = done.iter().map(|change| arguments(change)).collect::<Option<Vec<_>>>() else {
             return self.by_hand(&format!("Do this by hand: {}", last.line));
@@ -141,10 +141,10 @@ impl Draft<'_> {
 }
 
 /// Groups the changes by action and target. The groups are in the order of their first change.
-fn groups(changes: &[Change]) -> Vec<Vec<&Change>> {
-    let mut groups: Vec<Vec<&Change>> = Vec::new();
+fn groups(changes: &[ManualRequest]) -> Vec<Vec<&ManualRequest>> {
+    let mut groups: Vec<Vec<&ManualRequest>> = Vec::new();
     for change in changes {
-        let is_same = |group: &&mut Vec<&Change>| {
+        let is_same = |group: &&mut Vec<&ManualRequest>| {
             (&group[0].action, &group[0].target) == (&change.action, &change.target)
         };
         match groups.iter_mut().find(is_same) {
@@ -157,7 +157,7 @@ fn groups(changes: &[Change]) -> Vec<Vec<&Change>> {
 
 /// Returns the arguments of the step for a change.
 /// Returns `None` if runbooks cannot make this change.
-fn arguments(change: &Change) -> Option<Vec<Argument>> {
+fn arguments(change: &ManualRequest) -> Option<Vec<Argument>> {
     // Drills are not allowed in runbooks.
     let is_fault = matches!(change.action.as_str(), "drill" | "inject-delay");
     let action: &dyn Action = *built_in().iter().find(|one| one.name() == change.action && !is_fault)?;
@@ -173,7 +173,9 @@ fn arguments(change: &Change) -> Option<Vec<Argument>> {
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
         match (&parameter.kind, stored) {
             (_, Value::Null) => {}
-            (Kind::KeyValue(key, of), Value::Object(pairs)) if parameter.place == Place::AfterTarget => {
+            (Kind::KeyValue(key, of), Value::Object(pairs))
+                if parameter.place == ParameterPosition::AfterTarget =>
+            {
                 // A step can change only one container.
                 let (Some((name, value)), 1) = (pairs.iter().next(), pairs.len()) else { return None };
                 add(key.to_string(), Accepts::Text, quoted(name));
@@ -301,7 +303,7 @@ mod tests {
         }
     }
 
-    fn change(line: &str, succeeded: bool) -> Change {
+    fn change(line: &str, succeeded: bool) -> ManualRequest {
         let words = shell_words::split(line).unwrap();
         let (named, parameters) = match built_in().iter().find(|action| action.name() == words[0]) {
             Some(action) => action.parse(&action.command().try_get_matches_from(&words).unwrap()).unwrap(),
@@ -309,7 +311,7 @@ mod tests {
         };
         let is_namespaced = by_word(&named.kind).is_none_or(|kind| kind.namespaced);
         let target = Target::new("prod", is_namespaced.then_some("shop"), named.kind, named.name);
-        Change {
+        ManualRequest {
             action: words[0].clone(),
             parameters,
             target,

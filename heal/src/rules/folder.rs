@@ -17,10 +17,10 @@ const POLL: Duration = Duration::from_secs(2);
 /// The current rules and runbooks. Clones share them. Reloading replaces all of them at once.
 #[derive(Clone)]
 pub struct RulesHandle {
-    inner: Arc<Inner>,
+    inner: Arc<RulesState>,
 }
 
-struct Inner {
+struct RulesState {
     /// The folder with the rule files. `None` means that there are no rules.
     folder: Option<PathBuf>,
     current: ArcSwap<Rules>,
@@ -41,7 +41,7 @@ impl RulesHandle {
     /// Creates a handle without rules. Call [`RulesHandle::reload`] to load them.
     pub fn new(folder: Option<PathBuf>) -> RulesHandle {
         let (current, refused) = (ArcSwap::default(), ArcSwapOption::empty());
-        RulesHandle { inner: Arc::new(Inner { folder, current, refused, reloading: Mutex::new(()) }) }
+        RulesHandle { inner: Arc::new(RulesState { folder, current, refused, reloading: Mutex::new(()) }) }
     }
 
     pub fn current(&self) -> Arc<Rules> {

@@ -1,6 +1,6 @@
 //! Decides whether a rule applies to an event, and explains the decision.
 
-use super::outcome::{Answer, Look, Outcome};
+use super::outcome::{ConditionResult, EvaluatedPart, Outcome};
 use super::predicate;
 use super::proposal::{Proposal, Unresolved};
 use super::rule::Rule;
@@ -21,9 +21,9 @@ pub struct Past {
 
 /// The facts on which the decision depends, besides the rule and the event.
 #[derive(Clone, Copy, Debug)]
-pub struct Known<'a> {
+pub struct RuleFacts<'a> {
     /// The results of the `when` conditions, in order. A missing result counts as unknown.
-    pub answers: &'a [Answer],
+    pub answers: &'a [ConditionResult],
     pub past: &'a Past,
     /// The number of replicas of the workload, if it is known.
     pub replicas: Option<u32>,
@@ -53,12 +53,12 @@ pub struct Judgement {
     /// File and line of the rule, such as `shop.heal:12`.
     pub place: String,
     /// The results of the clauses, in the order of the rule.
-    pub looks: Vec<Look>,
+    pub looks: Vec<EvaluatedPart>,
     pub verdict: Verdict,
 }
 
 impl Rule {
-    pub fn judge(&self, event: &Event, known: Known<'_>) -> Judgement {
+    pub fn judge(&self, event: &Event, known: RuleFacts<'_>) -> Judgement {
         let looks = self.looks(event, known);
         let any = |outcome| looks.iter().any(|look| look.outcome == outcome);
         let verdict = if any(Outcome::No) {
@@ -72,22 +72,22 @@ impl Rule {
         Judgement { rule: self.title.clone(), place: self.place.clone(), looks, verdict }
     }
 
-    fn looks(&self, event: &Event, known: Known<'_>) -> Vec<Look> {
+    fn looks(&self, event: &Event, known: RuleFacts<'_>) -> Vec<EvaluatedPart> {
         let rule = &self.text;
         let on = &rule.on.value;
         let same = on.origin.value == event.origin && on.name.value == event.name;
         let listens = format!("on {} \"{}\"", on.origin.value.word(), shown(&on.name.value));
         let is = format!("it is {} \"{}\"", event.origin.word(), shown(&event.name));
-        let mut looks = vec![Look::new(listens, same.into(), if same { String::new() } else { is })];
+        let mut looks = vec![EvaluatedPart::new(listens, same.into(), if same { String::new() } else { is })];
         if event.state == State::Resolved {
-            looks.push(Look::new("the event is active".into(), Outcome::No, "it is resolved"));
+            looks.push(EvaluatedPart::new("the event is active".into(), Outcome::No, "it is resolved"));
         }
         looks.extend(on.filter.iter().flat_map(|filter| predicate::explain(filter, event)));
         for (place, condition) in rule.when.iter().enumerate() {
             let text = format!("when {}", condition_text(&condition.value));
             looks.push(match known.answers.get(place) {
-                Some(answer) => Look::new(text, answer.outcome, answer.why.clone()),
-                None => Look::new(text, Outcome::Unknown, "it was not evaluated"),
+                Some(answer) => EvaluatedPart::new(text, answer.outcome, answer.why.clone()),
+                None => EvaluatedPart::new(text, Outcome::Unknown, "it was not evaluated"),
             });
         }
         if let Some(unless) = &rule.unless {
@@ -99,20 +99,20 @@ impl Rule {
             let asked = known.past.asked.get(&scope).map_or(&[][..], Vec::as_slice);
             let used = asked.iter().filter(|at| lies_within(**at, limit.per.value, known.now)).count();
             let text = format!("limit {count} per {} per {}", show_duration(limit.per.value), scope.word());
-            Look::new(text, (used < count).into(), format!("{used} of {count} used"))
+            EvaluatedPart::new(text, (used < count).into(), format!("{used} of {count} used"))
         }));
         looks
     }
 }
 
-fn unless_healed(within: Duration, known: Known<'_>) -> Look {
+fn unless_healed(within: Duration, known: RuleFacts<'_>) -> EvaluatedPart {
     let text = format!("unless healed within {}", show_duration(within));
     match known.past.healed {
-        None => Look::new(text, Outcome::Yes, "it has not been healed before"),
+        None => EvaluatedPart::new(text, Outcome::Yes, "it has not been healed before"),
         Some(healed) => {
             let ago = Duration::from_secs(known.now.duration_since(healed).as_secs().max(0).unsigned_abs());
             let why = format!("it was healed {} ago", show_duration(ago));
-            Look::new(text, (!lies_within(healed, within, known.now)).into(), why)
+            EvaluatedPart::new(text, (!lies_within(healed, within, known.now)).into(), why)
         }
     }
 }

@@ -18,12 +18,12 @@ mod runbook;
 mod set;
 
 pub use crate::language::ast::ANY;
-pub use answer::Found;
-pub use draft::{Change, draft};
+pub use answer::Observation;
+pub use draft::{ManualRequest, draft};
 pub use folder::{RulesError, RulesHandle, read};
-pub use judge::{Judgement, Known, Past, Verdict};
+pub use judge::{Judgement, Past, RuleFacts, Verdict};
 pub use ledger::incident::Proposed;
-pub use outcome::{Answer, Look, Outcome};
+pub use outcome::{ConditionResult, EvaluatedPart, Outcome};
 pub use proposal::{Proposal, Unresolved};
 pub use rule::Rule;
 pub use runbook::compile as compile_runbook;

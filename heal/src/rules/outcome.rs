@@ -27,7 +27,7 @@ impl fmt::Display for Outcome {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Look {
+pub struct EvaluatedPart {
     /// The clause as written in the rule.
     pub text: String,
     pub outcome: Outcome,
@@ -35,15 +35,15 @@ pub struct Look {
     pub why: String,
 }
 
-impl Look {
-    pub(super) fn new(text: String, outcome: Outcome, why: impl Into<String>) -> Look {
-        Look { text, outcome, why: why.into() }
+impl EvaluatedPart {
+    pub(super) fn new(text: String, outcome: Outcome, why: impl Into<String>) -> EvaluatedPart {
+        EvaluatedPart { text, outcome, why: why.into() }
     }
 }
 
 /// The result of a `when` condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct ConditionResult {
     pub outcome: Outcome,
     /// The measured value, or why it could not be measured.
     pub why: String,

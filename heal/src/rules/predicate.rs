@@ -1,6 +1,6 @@
 //! Compiled filters, which rules write after `where`.
 
-use super::outcome::Look;
+use super::outcome::EvaluatedPart;
 use crate::event::Event;
 use crate::language::{
     At,
@@ -106,7 +106,7 @@ fn one_of(attribute: &Attribute, values: &[At<Value>]) -> Option<Predicate> {
 }
 
 /// Evaluates each part of a filter, and describes the values of the event.
-pub(super) fn explain(filter: &Expression, event: &Event) -> Vec<Look> {
+pub(super) fn explain(filter: &Expression, event: &Event) -> Vec<EvaluatedPart> {
     let parts = match filter {
         Expression::And(parts) => parts.as_slice(),
         other => std::slice::from_ref(other),
@@ -118,7 +118,7 @@ pub(super) fn explain(filter: &Expression, event: &Event) -> Vec<Look> {
             let mut has = Vec::new();
             what_it_has(part, event, &mut has);
             has.dedup();
-            Look::new(filter_text(part), holds.into(), has.join(", "))
+            EvaluatedPart::new(filter_text(part), holds.into(), has.join(", "))
         })
         .collect()
 }

@@ -9,14 +9,16 @@ fn over(incident: Incident, alert: &Alert, ended: i64) -> Incident {
     let event = resolved(&alert.name, "checkout", 0, ended);
     let (alert, change) = alert.clone().hear(&event, at(ended));
     assert_eq!(change, Change::Over);
-    let (_, incident) = file(alert, change, Some(incident), Group::of(&event), incident_id(99), at(ended));
+    let (_, incident) =
+        assign_to_incident(alert, change, Some(incident), Group::of(&event), incident_id(99), at(ended));
     incident.unwrap()
 }
 
 /// Returns the incident after another alert was added to it.
 fn joined(incident: Incident, event: &Event, now: i64) -> (Incident, Alert) {
     let (alert, change) = Alert::first(event, at(now));
-    let (alert, incident) = file(alert, change, Some(incident), Group::of(event), incident_id(99), at(now));
+    let (alert, incident) =
+        assign_to_incident(alert, change, Some(incident), Group::of(event), incident_id(99), at(now));
     (incident.unwrap(), alert)
 }
 
@@ -62,12 +64,19 @@ fn an_alert_changes_only_its_own_open_incident() {
     let (_, stranger) = joined(open(&firing("C", "checkout", 0), 0).0, &firing("B", "checkout", 0), 0);
     let stranger = Alert { incident: Some(incident_id(5)), ..stranger };
     for change in [Change::Again, Change::Worse, Change::Over, Change::Flaps, Change::Stale] {
-        let (_, changed) =
-            file(stranger.clone(), change, Some(incident.clone()), group("checkout"), incident_id(9), at(20));
+        let (_, changed) = assign_to_incident(
+            stranger.clone(),
+            change,
+            Some(incident.clone()),
+            group("checkout"),
+            incident_id(9),
+            at(20),
+        );
         assert_eq!(changed, None, "{change:?}");
     }
     let ended = over(incident, &first, 50);
-    let (_, changed) = file(first, Change::Over, Some(ended), group("checkout"), incident_id(9), at(60));
+    let (_, changed) =
+        assign_to_incident(first, Change::Over, Some(ended), group("checkout"), incident_id(9), at(60));
     assert_eq!(changed, None);
 }
 
@@ -181,7 +190,7 @@ proptest! {
                         Some(alert) => alert.hear(&event, at(second)),
                     };
                     let (alert, changed) =
-                        file(alert, change, Some(incident.clone()), Group::of(&event), incident_id(99), at(second));
+                        assign_to_incident(alert, change, Some(incident.clone()), Group::of(&event), incident_id(99), at(second));
                     alerts.insert(n, alert);
                     Ok(changed.unwrap_or(incident))
                 }

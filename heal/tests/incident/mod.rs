@@ -8,7 +8,7 @@ mod react;
 mod storm;
 
 use heal::event::{Event, Severity, State, Workload};
-use heal::incident::{Alert, Group, Incident, file};
+use heal::incident::{Alert, Group, Incident, assign_to_incident};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{IncidentId, RequestId};
 use uuid::Uuid;
@@ -48,7 +48,8 @@ fn incident_id(number: u128) -> IncidentId {
 
 fn open(event: &Event, now: i64) -> (Incident, Alert) {
     let (alert, change) = Alert::first(event, at(now));
-    let (alert, incident) = file(alert, change, None, Group::of(event), incident_id(1), at(now));
+    let (alert, incident) =
+        assign_to_incident(alert, change, None, Group::of(event), incident_id(1), at(now));
     (incident.unwrap(), alert)
 }
 

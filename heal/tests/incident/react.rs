@@ -2,14 +2,14 @@
 
 use super::*;
 use heal::incident::{Braked, Caps, Load, Matcher, Reaction, Reason, Silence, Situation, Storm, react};
-use heal::rules::{Known, Past, Rules, Verdict};
+use heal::rules::{Past, RuleFacts, Rules, Verdict};
 
 const RULE: &str =
     "rule \"r\" {\n on alert \"A\"\n then [ restart(workload) ]\n verify within 5m { alert resolved }\n}\n";
 
 fn verdict(event: &Event) -> Verdict {
     let rules: Rules = crate::rules::load(RULE);
-    let known = Known { answers: &[], past: &Past::default(), replicas: None, now: at(10) };
+    let known = RuleFacts { answers: &[], past: &Past::default(), replicas: None, now: at(10) };
     rules.all()[0].judge(event, known).verdict
 }
 

@@ -3,7 +3,7 @@
 use super::{alert, load};
 use heal::event::{Event, Workload};
 use heal::language::ast::Scope;
-use heal::rules::{Answer, Judgement, Known, Outcome, Past, Proposed, Rules, Verdict};
+use heal::rules::{ConditionResult, Judgement, Outcome, Past, Proposed, RuleFacts, Rules, Verdict};
 use jiff::{SignedDuration, Timestamp};
 
 const ISSUE: &str = include_str!("../../examples/issue.heal");
@@ -23,12 +23,12 @@ fn crash_loop() -> Event {
     event
 }
 
-fn yes() -> Answer {
-    Answer { outcome: Outcome::Yes, why: "it is 0.3".into() }
+fn yes() -> ConditionResult {
+    ConditionResult { outcome: Outcome::Yes, why: "it is 0.3".into() }
 }
 
-fn judge(rules: &Rules, event: &Event, answers: &[Answer], past: &Past) -> Judgement {
-    rules.all()[0].judge(event, Known { answers, past, replicas: Some(3), now: now() })
+fn judge(rules: &Rules, event: &Event, answers: &[ConditionResult], past: &Past) -> Judgement {
+    rules.all()[0].judge(event, RuleFacts { answers, past, replicas: Some(3), now: now() })
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn a_rule_that_does_not_apply_shows_the_lines_that_are_false() {
 
 #[test]
 fn a_person_must_approve_if_a_condition_is_unknown() {
-    let missing = Answer { outcome: Outcome::Unknown, why: "no such metric".into() };
+    let missing = ConditionResult { outcome: Outcome::Unknown, why: "no such metric".into() };
     for answers in [&[missing][..], &[]] {
         let judgement = judge(&load(ISSUE), &crash_loop(), answers, &Past::default());
         assert!(matches!(judgement.verdict, Verdict::Ask { alone: false, .. }), "{judgement}");
@@ -62,7 +62,8 @@ fn a_person_must_approve_if_a_condition_is_unknown() {
 #[test]
 fn a_false_condition_decides_even_if_another_is_unknown() {
     let source = "rule \"a\" {\n on alert \"A\"\n when promql(\"a\") > 1\n when promql(\"b\") > 1\n then [ notify(\"#ops\") ]\n}";
-    let answers = [Outcome::Unknown, Outcome::No].map(|outcome| Answer { outcome, why: String::new() });
+    let answers =
+        [Outcome::Unknown, Outcome::No].map(|outcome| ConditionResult { outcome, why: String::new() });
     assert_eq!(judge(&load(source), &alert("A", &[]), &answers, &Past::default()).verdict, Verdict::Not);
 }
 
@@ -166,6 +167,6 @@ fn the_disk_example_requests_its_steps() {
     let rule = rules.by_title("event disk_full").unwrap();
     let mut event = alert("disk_full", &[("namespace", "shop"), ("deployment", "checkout")]);
     event.origin = heal::language::ast::Origin::Event;
-    let known = Known { answers: &[yes()], past: &Past::default(), replicas: None, now: now() };
+    let known = RuleFacts { answers: &[yes()], past: &Past::default(), replicas: None, now: now() };
     insta::assert_snapshot!(rule.judge(&event, known).to_string());
 }

@@ -33,6 +33,21 @@ pub enum Decision {
     Needs { rule: String, quorum: Quorum },
 }
 
+/// Stored decisions are recognised by this text. Do not change it.
+const NEEDS_PULL_REQUEST: &str = "This change must be made in the manifests. Open a pull request for it.";
+
+impl Decision {
+    /// Refuses a change in the cluster, and demands a pull request instead.
+    pub fn pull_request(rule: String) -> Decision {
+        Decision::Refuse { rule, reason: NEEDS_PULL_REQUEST.into() }
+    }
+
+    pub fn needs_pull_request(&self) -> bool {
+        // The name of a target can come before the text.
+        matches!(self, Decision::Refuse { reason, .. } if reason.ends_with(NEEDS_PULL_REQUEST))
+    }
+}
+
 /// Why Petrel refuses something. A refusal is a correct answer that people read, not an error.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "refusal", rename_all = "kebab-case")]

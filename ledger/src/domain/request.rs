@@ -38,6 +38,11 @@ pub struct Ask {
 }
 
 impl Ask {
+    /// Returns the name of the person who started the pipeline that asks for an approval.
+    pub fn started_by(&self) -> Option<&str> {
+        self.parameters["started_by"].as_str()
+    }
+
     /// Creates an ask without options. The gate later sets the person behind the actor.
     pub fn new(key: String, actor: Actor, action: &str, target: Target) -> Ask {
         Ask {
@@ -145,6 +150,7 @@ pub struct Request {
 /// for the planned start does not count.
 pub const APPROVAL_LASTS_S: i64 = 15 * 60;
 
+// Stored notes contain these two texts, and the state machine looks for them. Do not change them.
 /// Separates the approval from the reason for waiting in a note.
 const WAITING: &str = ". Waiting until ";
 /// The beginning of the reason for waiting if the request has a planned start.
@@ -207,7 +213,7 @@ impl Request {
         };
         let is_asker = vote.person == self.ask.person || vote.actor == self.ask.actor;
         // For requests by a pipeline, the person who started the pipeline cannot vote either.
-        if is_asker || self.ask.parameters["started_by"] == vote.person.0.as_str() {
+        if is_asker || self.ask.started_by() == Some(&vote.person.0) {
             return Err(Refusal::OwnRequest);
         }
         if vote.digest != self.digest {
@@ -448,7 +454,7 @@ impl Request {
             RequestState::Running => format!("it started {when}"),
             RequestState::Verifying => format!("all its steps were done {when}"),
             RequestState::Succeeded => format!("it succeeded {when}"),
-            RequestState::Awaiting => format!("it has been waiting since {when}"),
+            RequestState::Awaiting => format!("it still needs approval (last change {when})"),
             RequestState::Approved | RequestState::Denied => format!("already {note}, {when}"),
             state => format!("it is {}: {note}, {when}", state.as_str().replace('_', " ")),
         };
@@ -463,8 +469,8 @@ fn with_reason(what: String, why: Option<&str>) -> String {
     }
 }
 
-/// Rounds to microseconds like the database, so that a stored request is equal to the original.
-fn to_the_microsecond(at: Timestamp) -> Timestamp {
+/// Truncates to microseconds like the database, so that a stored time is equal to the original.
+pub fn to_the_microsecond(at: Timestamp) -> Timestamp {
     Timestamp::from_microsecond(at.as_microsecond()).unwrap_or(at)
 }
 

@@ -1,6 +1,6 @@
 //! Writes that are part of every change of a request, in the caller's transaction.
 
-use super::signed::Approval;
+use super::signed::SignedApproval;
 use crate::store::time::utc;
 use crate::{Keys, Request, RequestId, Result, RunId, Target, Wait, sql};
 use jiff::Timestamp;
@@ -51,7 +51,7 @@ pub(super) async fn queue_run(
     wait: Option<&Wait>,
 ) -> Result<()> {
     let run = RunId::new();
-    let Some(approval) = Approval::of(request, run) else { return Ok(()) };
+    let Some(approval) = SignedApproval::of(request, run) else { return Ok(()) };
     let planned = request.planned_wait(request.updated_at);
     let wait = planned.as_ref().or(wait);
     let targets = single_targets(request);

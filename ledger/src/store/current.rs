@@ -20,14 +20,14 @@ pub(super) async fn lock_request(
 }
 
 /// A locked run whose steps the worker may write.
-pub(super) struct Held {
+pub(super) struct LockedRun {
     pub request: RequestId,
     /// The name of the worker in the audit log, with the prefix `runner:`.
     pub runner: String,
 }
 
 /// Locks a run. Fails if another worker has taken it over.
-pub(super) async fn lock_run(tx: &mut PgConnection, fence: &Fence) -> Result<Held> {
+pub(super) async fn lock_run(tx: &mut PgConnection, fence: &Fence) -> Result<LockedRun> {
     let query = sqlx::query!(
         r#"select request, 'runner:' || worker as "runner!" from run
            where id = $1 and token = $2 and worker is not null for no key update"#,
@@ -36,7 +36,7 @@ pub(super) async fn lock_run(tx: &mut PgConnection, fence: &Fence) -> Result<Hel
     );
     let row = query.fetch_optional(tx).await.map_err(sql("check a lease"))?;
     let row = row.ok_or(LedgerError::Fenced(fence.run))?;
-    Ok(Held { request: RequestId(row.request), runner: row.runner })
+    Ok(LockedRun { request: RequestId(row.request), runner: row.runner })
 }
 
 /// A run and its request, both locked.

@@ -59,6 +59,15 @@ pub struct Delivery {
     pub token: i64,
 }
 
+impl Delivery {
+    /// The end of the key of a card that only says that an answer will follow.
+    pub const PROGRESS: &str = ":wait";
+
+    pub fn is_progress(&self) -> bool {
+        self.key.as_deref().is_some_and(|key| key.ends_with(Delivery::PROGRESS))
+    }
+}
+
 /// Limits the deliveries of one claim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Take {

@@ -32,7 +32,7 @@ pub struct ModelUsage {
     pub cost: f64,
 }
 
-struct Row {
+struct InvestigationRow {
     key: String,
     incident: Uuid,
     actor: String,
@@ -99,7 +99,7 @@ impl Ledger {
         let wrong = sql("claim an investigation");
         loop {
             let query = sqlx::query_as!(
-                Row,
+                InvestigationRow,
                 "/* investigation.claim */ with due as (
                      select key from investigation where due_at <= clock_timestamp() order by due_at limit 1
                      for no key update skip locked)
@@ -119,7 +119,7 @@ impl Ledger {
         }
     }
 
-    fn signed_investigation(&self, row: Row) -> Option<(Investigation, ModelUsage)> {
+    fn signed_investigation(&self, row: InvestigationRow) -> Option<(Investigation, ModelUsage)> {
         let asked = Investigation {
             key: row.key,
             incident: IncidentId(row.incident),

@@ -122,7 +122,7 @@ use uuid::Uuid;
 
 /// A connection that was idle for longer than this is tested before use. Testing each time would
 /// cost a round trip.
-const RESTED: Duration = Duration::from_secs(5);
+const PING_AFTER_IDLE: Duration = Duration::from_secs(5);
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 
 /// A handle to the database. Cheap to clone.
@@ -180,7 +180,7 @@ impl Ledger {
             .test_before_acquire(false)
             .before_acquire(|connection, meta| {
                 Box::pin(async move {
-                    if meta.idle_for > RESTED {
+                    if meta.idle_for > PING_AFTER_IDLE {
                         connection.ping().await?;
                     }
                     Ok(true)

@@ -20,7 +20,7 @@ pub struct Passkey {
     pub added_at: Timestamp,
 }
 
-struct Row {
+struct PasskeyRow {
     id: String,
     person: String,
     key: Vec<u8>,
@@ -29,9 +29,9 @@ struct Row {
     signature: String,
 }
 
-impl Row {
-    fn new(person: &Person, passkey: &Passkey) -> Row {
-        Row {
+impl PasskeyRow {
+    fn new(person: &Person, passkey: &Passkey) -> PasskeyRow {
+        PasskeyRow {
             id: passkey.id.clone(),
             person: person.0.clone(),
             key: passkey.key.clone(),
@@ -49,13 +49,13 @@ impl Row {
 impl Ledger {
     pub async fn passkeys(&self, person: &Person) -> Result<Vec<Passkey>> {
         let query = sqlx::query_as!(
-            Row,
+            PasskeyRow,
             "select id, person, key, counter, added_at, signature from passkey where person = $1 order by added_at",
             person.0
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("list passkeys"))?;
         let signed = rows.into_iter().filter(|row| self.is_signed_passkey(row));
-        let passkey = |row: Row| Passkey {
+        let passkey = |row: PasskeyRow| Passkey {
             id: row.id,
             key: row.key,
             counter: u32::try_from(row.counter).unwrap_or(u32::MAX),
@@ -64,20 +64,20 @@ impl Ledger {
         Ok(signed.map(passkey).collect())
     }
 
-    fn is_signed_passkey(&self, row: &Row) -> bool {
+    fn is_signed_passkey(&self, row: &PasskeyRow) -> bool {
         self.is_signed("passkey", format_args!("of {}", row.person), &row.signed(), &row.signature)
     }
 
     /// Reads all passkeys, and ignores those without a valid signature.
     pub(super) async fn check_passkeys(&self, conn: &mut PgConnection) -> Result<()> {
         let passkeys =
-            sqlx::query_as!(Row, "select id, person, key, counter, added_at, signature from passkey");
+            sqlx::query_as!(PasskeyRow, "select id, person, key, counter, added_at, signature from passkey");
         each(passkeys.fetch(conn), |row| self.is_signed_passkey(row)).await
     }
 
     /// Stores a new passkey, and writes a log entry. A known id keeps its owner and its key.
     pub async fn add_passkey(&self, person: &Person, actor: &Actor, passkey: &Passkey) -> Result<()> {
-        let row = Row::new(person, passkey);
+        let row = PasskeyRow::new(person, passkey);
         let signature = self.keys.sign("passkey", &row.signed());
         let query = sqlx::query!(
             "/* passkey.add */ with added as (
@@ -98,7 +98,7 @@ impl Ledger {
 
     /// Stores the new counter of a passkey. Returns `false` if another use has stored a higher one.
     pub async fn count_passkey(&self, person: &Person, passkey: &Passkey) -> Result<bool> {
-        let row = Row::new(person, passkey);
+        let row = PasskeyRow::new(person, passkey);
         let query = sqlx::query!(
             "update passkey set counter = $2, signature = $3 where id = $1 and (counter < $2 or counter = 0 and $2 = 0)",
             row.id,

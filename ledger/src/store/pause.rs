@@ -3,7 +3,7 @@
 
 use super::change::{record, wake_paused};
 use super::current::{Locked, lock_request, lock_run_and_request};
-use super::signed::Approval;
+use super::signed::SignedApproval;
 use crate::store::error::corrupt;
 use crate::store::rows::read;
 use crate::store::time::{timestamp, utc};
@@ -103,7 +103,7 @@ impl Ledger {
             utc(wait.due_at),
             wait.question.as_ref().map(|question| self.signed_question(run.id, question)).transpose()?,
             utc(wait.start_by),
-            self.keys.sign("approval", &Approval::new(&request, run.id, wait.start_by)),
+            self.keys.sign("approval", &SignedApproval::new(&request, run.id, wait.start_by)),
             wait.frees_target
         );
         query.execute(&mut *tx).await.map_err(wrong)?;

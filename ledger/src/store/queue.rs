@@ -4,9 +4,9 @@
 //! Leases use the clock of the database, because the clocks of replicas differ. Decisions use
 //! `now`.
 
-use super::request::{FORGED, set_aside};
+use super::request::{FORGED, end_forged};
 use super::request_row::RequestRow;
-use super::signed::Approval;
+use super::signed::SignedApproval;
 use super::whole_plan;
 use crate::store::error::corrupt;
 use crate::store::rows::read;
@@ -126,7 +126,7 @@ impl Ledger {
             .into_iter()
             .all(|signature| self.keys.has_key_of(signature));
         let request = self.signed_request(request).filter(|request| {
-            let fields = Approval::new(request, run.id, start_by);
+            let fields = SignedApproval::new(request, run.id, start_by);
             self.is_signed("approval", format_args!("of request {id}"), &fields, &approval)
                 // For a run that has started, the runner checks the expiry before the first change.
                 && (request.state != RequestState::Approved || now < start_by)
@@ -170,7 +170,7 @@ impl Ledger {
     async fn end_forged(&self, id: RequestId, because: &str, now: Timestamp) -> Result<Option<Claim>> {
         let wrong = sql("end a forged run");
         let mut tx = self.pool.begin().await.map_err(wrong)?;
-        set_aside(&mut tx, id, because, now).await?;
+        end_forged(&mut tx, id, because, now).await?;
         tx.commit().await.map_err(wrong)?;
         Ok(None)
     }

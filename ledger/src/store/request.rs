@@ -211,7 +211,7 @@ impl Ledger {
             let expired_request = self.request(&row.request).and_then(|request| request.expire(now).ok());
             let Some(request) = expired_request else {
                 if !self.is_newer(&row.request) {
-                    set_aside(&mut tx, RequestId(row.id), FORGED, now).await?;
+                    end_forged(&mut tx, RequestId(row.id), FORGED, now).await?;
                 }
                 continue;
             };
@@ -398,7 +398,7 @@ pub(super) const FORGED: &str =
     "somebody wrote it or its approval directly into the database, so it cannot run";
 
 /// Ends a forged request and its run, so that it does not block others.
-pub(super) async fn set_aside(
+pub(super) async fn end_forged(
     tx: &mut PgConnection,
     id: RequestId,
     because: &str,

@@ -4,7 +4,7 @@
 //! write. Workers can safely repeat a write whose answer was lost.
 
 use super::change::{queue_run, record, write_state};
-use super::current::{Held, Locked, lock_run, lock_run_and_request};
+use super::current::{Locked, LockedRun, lock_run, lock_run_and_request};
 use super::request_row::RequestRow;
 use super::{limit, whole_plan};
 use crate::store::error::corrupt;
@@ -52,7 +52,7 @@ impl Ledger {
     ) -> Result<()> {
         let wrong = sql("write a step's intent");
         let mut tx = self.pool.begin().await.map_err(wrong)?;
-        let Held { request, runner } = lock_run(&mut tx, fence).await?;
+        let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let query = sqlx::query!(
             "/* step.intend */ insert into step (run, phase, index, state, intent, intended_at)
              values ($1, $2, $3, 'intended', $4::text::json, $5)
@@ -85,7 +85,7 @@ impl Ledger {
     ) -> Result<()> {
         let wrong = sql("write that a step was not tried");
         let mut tx = self.pool.begin().await.map_err(wrong)?;
-        let Held { request, runner } = lock_run(&mut tx, fence).await?;
+        let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let query = sqlx::query!(
             "/* step.untried */ insert into step (run, phase, index, state, intent, outcome, intended_at, ended_at)
              values ($1, 'act', $2, $3, '{}', $4::text::json, $5, $5)
@@ -124,7 +124,7 @@ impl Ledger {
     ) -> Result<()> {
         let wrong = sql("write a step's outcome");
         let mut tx = self.pool.begin().await.map_err(wrong)?;
-        let Held { request, runner } = lock_run(&mut tx, fence).await?;
+        let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let query = sqlx::query_scalar!(
             "select state from step where run = $1 and phase = $2 and index = $3",
             fence.run.0,
@@ -194,7 +194,7 @@ impl Ledger {
     pub async fn begin_undo(&self, fence: &Fence, because: &str, now: Timestamp) -> Result<()> {
         let wrong = sql("begin to undo");
         let mut tx = self.pool.begin().await.map_err(wrong)?;
-        let Held { request, runner } = lock_run(&mut tx, fence).await?;
+        let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let query = sqlx::query!(
             "/* run.undo */ update run set phase = 'undo', undo_because = $2, progress = null
              where id = $1 and phase <> 'undo'",
@@ -329,7 +329,7 @@ impl Ledger {
     pub async fn release_run(&self, fence: &Fence) -> Result<()> {
         let wrong = sql("release a run");
         let mut tx = self.pool.begin().await.map_err(wrong)?;
-        let Held { request, runner } = lock_run(&mut tx, fence).await?;
+        let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let query = sqlx::query!(
             "/* run.release */ update run set worker = null, lease_until = null, progress = null where id = $1",
             fence.run.0

@@ -22,7 +22,7 @@ pub struct Session {
     pub token: Option<String>,
 }
 
-struct Row {
+struct StoredSession {
     id: String,
     actor: String,
     groups: Vec<String>,
@@ -31,7 +31,7 @@ struct Row {
     signature: String,
 }
 
-impl Row {
+impl StoredSession {
     fn signed(&self) -> impl Serialize {
         (&self.id, &self.actor, &self.groups, self.expires_at.timestamp_micros(), &self.token)
     }
@@ -40,7 +40,7 @@ impl Row {
 impl Ledger {
     /// Stores a session. `id` is the hash of the session's secret. Does nothing if the id exists.
     pub async fn begin_session(&self, id: &str, session: &Session) -> Result<()> {
-        let row = Row {
+        let row = StoredSession {
             id: id.into(),
             actor: session.actor.to_string(),
             groups: session.groups.clone(),
@@ -65,7 +65,7 @@ impl Ledger {
     /// Returns the session with this id, or `None` if it has ended.
     pub async fn session(&self, id: &str, now: Timestamp) -> Result<Option<Session>> {
         let query = sqlx::query_as!(
-            Row,
+            StoredSession,
             "select id, actor, groups, expires_at, token, signature from session s
              where id = $1 and expires_at > $2 and not exists (select from ended_session e where e.id = s.id)",
             id,
@@ -79,7 +79,7 @@ impl Ledger {
     /// Empty if it has no open session.
     pub async fn session_groups(&self, actor: &Actor, now: Timestamp) -> Result<Vec<String>> {
         let query = sqlx::query_as!(
-            Row,
+            StoredSession,
             "select id, actor, groups, expires_at, token, signature from session s
              where actor = $1 and expires_at > $2 and not exists (select from ended_session e where e.id = s.id)
              order by expires_at desc",
@@ -91,18 +91,23 @@ impl Ledger {
         Ok(newest.map(|session| session.groups).unwrap_or_default())
     }
 
-    fn is_signed_session(&self, row: &Row) -> bool {
+    fn is_signed_session(&self, row: &StoredSession) -> bool {
         self.is_signed("session", format_args!("of {}", row.actor), &row.signed(), &row.signature)
     }
 
     /// Reads all sessions, and ignores those without a valid signature.
     pub(super) async fn check_sessions(&self, conn: &mut PgConnection) -> Result<()> {
-        let sessions =
-            sqlx::query_as!(Row, "select id, actor, groups, expires_at, token, signature from session");
+        let sessions = sqlx::query_as!(
+            StoredSession,
+            "select id, actor, groups, expires_at, token, signature from session"
+        );
         each(sessions.fetch(conn), |row| self.is_signed_session(row)).await
     }
 
-    fn signed_sessions(&self, rows: impl IntoIterator<Item = Row>) -> impl Iterator<Item = Result<Session>> {
+    fn signed_sessions(
+        &self,
+        rows: impl IntoIterator<Item = StoredSession>,
+    ) -> impl Iterator<Item = Result<Session>> {
         let signed = rows.into_iter().filter(|row| self.is_signed_session(row));
         signed.map(|row| {
             let actor = row.actor.parse().map_err(|error| corrupt("read a session", error))?;

@@ -61,7 +61,7 @@ impl Ledger {
 
 /// The signed fields of an approval. Without a valid approval, a run cannot start.
 #[derive(Serialize)]
-pub(super) struct Approval {
+pub(super) struct SignedApproval {
     run: Uuid,
     request: Uuid,
     revision: i32,
@@ -69,17 +69,17 @@ pub(super) struct Approval {
     start_by: i64,
 }
 
-impl Approval {
+impl SignedApproval {
     /// Returns the approval for a new run, or `None` if the request is not approved.
-    pub fn of(request: &Request, run: RunId) -> Option<Approval> {
+    pub fn of(request: &Request, run: RunId) -> Option<SignedApproval> {
         let approved = request.state == RequestState::Approved;
         let expires_at = request.expires_at.filter(|_| approved)?;
-        Some(Approval::new(request, run, expires_at))
+        Some(SignedApproval::new(request, run, expires_at))
     }
 
     /// Returns the approval that this run needs.
-    pub fn new(request: &Request, run: RunId, start_by: jiff::Timestamp) -> Approval {
-        Approval {
+    pub fn new(request: &Request, run: RunId, start_by: jiff::Timestamp) -> SignedApproval {
+        SignedApproval {
             run: run.0,
             request: request.id.0,
             revision: request.revision as i32,

@@ -11,7 +11,7 @@ mod walk;
 pub use found::*;
 
 use crate::{Checkpoint, Ledger, Result};
-use read::{Reader, Snapshots};
+use read::{RowReader, Snapshots};
 use sqlx::PgConnection;
 use std::sync::Arc;
 use walk::{Claimed, Walk};
@@ -29,8 +29,8 @@ impl Ledger {
         let mut snapshots = Snapshots::open(&self.pool).await?;
         let total = snapshots.length;
         let mut walk = Walk::new(checkpoints, trusted);
-        let mut entries = Reader::entries(&snapshots).await?;
-        let mut seals = Reader::seals(snapshots.join().await?);
+        let mut entries = RowReader::entries(&snapshots).await?;
+        let mut seals = RowReader::seals(snapshots.join().await?);
         let mut reported = 0;
         while let Some(batch) = seals.next().await? {
             for seal in batch {

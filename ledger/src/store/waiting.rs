@@ -4,7 +4,7 @@
 use super::change::{record, write_state};
 use super::current::{Locked, lock_request, lock_run_and_request};
 use super::limit;
-use super::signed::Approval;
+use super::signed::SignedApproval;
 use crate::store::error::corrupt;
 use crate::store::time::utc;
 use crate::{
@@ -128,6 +128,6 @@ impl Ledger {
 
     /// Signs the approval of a run. Returns `None` if its request is not approved.
     fn sign_approval(&self, request: &Request, run: RunId) -> Option<String> {
-        Approval::of(request, run).map(|approval| self.keys.sign("approval", &approval))
+        SignedApproval::of(request, run).map(|approval| self.keys.sign("approval", &approval))
     }
 }

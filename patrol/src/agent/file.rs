@@ -17,19 +17,19 @@ use std::{
 const BEGINNING: u64 = 1024;
 
 /// One of the files of a log.
-pub struct Part {
+pub struct LogPart {
     pub path: PathBuf,
     pub id: u64,
     pub modified: SystemTime,
     pub size: u64,
 }
 
-impl Part {
+impl LogPart {
     /// Returns `None` if the file does not exist.
-    pub fn of(path: &Path) -> Option<Part> {
+    pub fn of(path: &Path) -> Option<LogPart> {
         let metadata = fs::metadata(path).ok().filter(Metadata::is_file)?;
         let modified = metadata.modified().unwrap_or(UNIX_EPOCH);
-        Some(Part { id: id(&metadata), modified, size: metadata.len(), path: path.to_path_buf() })
+        Some(LogPart { id: id(&metadata), modified, size: metadata.len(), path: path.to_path_buf() })
     }
 
     pub fn is_compressed(&self) -> bool {
@@ -38,7 +38,7 @@ impl Part {
 }
 
 /// Returns all files of a log, oldest first.
-pub fn parts(newest: &Path, framing: Framing) -> io::Result<Vec<Part>> {
+pub fn parts(newest: &Path, framing: Framing) -> io::Result<Vec<LogPart>> {
     let (Some(folder), Some(name)) = (newest.parent(), newest.file_name()) else {
         return Ok(Vec::new());
     };
@@ -61,7 +61,8 @@ pub fn parts(newest: &Path, framing: Framing) -> io::Result<Vec<Part>> {
             || path.extension().is_some_and(|end| end == "gz") && !path.with_extension("").exists();
         !is_compressed(path) || is_complete()
     };
-    let mut parts: Vec<Part> = paths.iter().filter(is_readable).filter_map(|path| Part::of(path)).collect();
+    let mut parts: Vec<LogPart> =
+        paths.iter().filter(is_readable).filter_map(|path| LogPart::of(path)).collect();
     parts.sort_by_cached_key(|part| {
         let is_newest = part.path == newest;
         match framing {

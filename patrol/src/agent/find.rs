@@ -9,7 +9,7 @@ use std::{
 
 /// A log that the agent found on its node.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Found {
+pub struct DiscoveredLog {
     /// The name of the log. It is unique on the node and stays the same after rotation.
     pub name: String,
     /// The newest file of the log.
@@ -21,7 +21,7 @@ pub struct Found {
 /// Returns the logs of all containers in a folder such as `/var/log/pods`.
 /// File names look like `NAMESPACE_POD_UID/CONTAINER/0.log`, and `1.log` after a restart.
 /// Fails if the list may be incomplete.
-pub fn containers(folder: &Path) -> io::Result<Vec<Found>> {
+pub fn containers(folder: &Path) -> io::Result<Vec<DiscoveredLog>> {
     let mut found = Vec::new();
     for pod in fs::read_dir(folder)? {
         let pod = pod?;
@@ -34,7 +34,7 @@ pub fn containers(folder: &Path) -> io::Result<Vec<Found>> {
             for (field, value) in [("namespace", namespace), ("pod", pod_name), ("container", &container)] {
                 source.insert(field.into(), value.into());
             }
-            found.push(Found {
+            found.push(DiscoveredLog {
                 name: format!("{name}/{container}"),
                 path,
                 framing: Framing::Container,
@@ -85,9 +85,9 @@ pub fn workload_of(pod: &str) -> Source {
 }
 
 /// Returns all logs that match a pattern such as `/var/log/*.log`, without rotated files.
-pub fn files(pattern: &str) -> Result<Vec<Found>, String> {
+pub fn files(pattern: &str) -> Result<Vec<DiscoveredLog>, String> {
     let paths = glob::glob(pattern).map_err(|error| format!("{pattern}: {error}"))?;
-    let mut found: Vec<Found> = Vec::new();
+    let mut found: Vec<DiscoveredLog> = Vec::new();
     // `glob` sorts paths, so `app.log` comes before the rotated file `app.log.1`.
     for path in paths.flatten().filter(|path| path.is_file() && !is_compressed(path)) {
         let name = path.display().to_string();
@@ -96,7 +96,7 @@ pub fn files(pattern: &str) -> Result<Vec<Found>, String> {
             continue;
         }
         let source = Source::from([("file".to_string(), name.clone())]);
-        found.push(Found { name, path, framing: Framing::Lines, source });
+        found.push(DiscoveredLog { name, path, framing: Framing::Lines, source });
     }
     Ok(found)
 }

@@ -2,7 +2,7 @@
 
 use super::positions::Position;
 use crate::{
-    engine::{Engine, Framing, Input, LONGEST, Log, Memory, Next},
+    engine::{AfterInput, Engine, Framing, Input, LONGEST, Log, Memory},
     report::Finding,
     rule::Source,
 };
@@ -32,12 +32,12 @@ pub struct Pipe {
     /// Identifies the stream in the ids of findings.
     file: u64,
     logs: HashMap<String, Log>,
-    kind: Kind,
+    kind: PipeSource,
     pub has_ended: bool,
     pub has_changed: bool,
 }
 
-enum Kind {
+enum PipeSource {
     Input,
     /// `cursor` identifies the last journald entry that was read.
     Journal {
@@ -50,7 +50,7 @@ enum Kind {
 /// A journald entry, with the needed fields only.
 /// journald writes a message with control characters as a list of bytes.
 #[derive(Deserialize)]
-struct Entry {
+struct JournalEntry {
     #[serde(rename = "__CURSOR")]
     cursor: String,
     #[serde(rename = "__REALTIME_TIMESTAMP")]
@@ -68,7 +68,7 @@ pub const JOURNAL: &str = "journal";
 impl Pipe {
     pub fn input(log: Log, now: Timestamp) -> Pipe {
         let logs = HashMap::from([(String::new(), log)]);
-        Pipe::new(io::stdin(), Kind::Input, logs, now.as_microsecond() as u64)
+        Pipe::new(io::stdin(), PipeSource::Input, logs, now.as_microsecond() as u64)
     }
 
     /// Follows journald after the entry `cursor`. An empty cursor means: only new entries.
@@ -82,13 +82,13 @@ impl Pipe {
         };
         let mut journalctl = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
         let output = journalctl.stdout.take().ok_or_else(|| io::Error::other("journalctl has no output"))?;
-        let kind = Kind::Journal { journalctl, cursor, node: node.into() };
+        let kind = PipeSource::Journal { journalctl, cursor, node: node.into() };
         Ok(Pipe::new(output, kind, logs, 0))
     }
 
     /// Starts `journalctl` again. Does nothing for standard input.
     pub fn restart(&mut self) -> io::Result<()> {
-        let Kind::Journal { cursor, node, .. } = &self.kind else { return Ok(()) };
+        let PipeSource::Journal { cursor, node, .. } = &self.kind else { return Ok(()) };
         let mut new = Pipe::journal(node, cursor.clone(), HashMap::new())?;
         std::mem::swap(&mut new.logs, &mut self.logs);
         new.has_changed = self.has_changed;
@@ -96,7 +96,12 @@ impl Pipe {
         Ok(())
     }
 
-    fn new(mut from: impl Read + Send + 'static, kind: Kind, logs: HashMap<String, Log>, file: u64) -> Pipe {
+    fn new(
+        mut from: impl Read + Send + 'static,
+        kind: PipeSource,
+        logs: HashMap<String, Log>,
+        file: u64,
+    ) -> Pipe {
         let (send, chunks) = sync_channel(CHUNKS);
         std::thread::spawn(move || {
             let mut chunk = vec![0; LONGEST];
@@ -113,20 +118,20 @@ impl Pipe {
         let next = match self.chunks.try_recv() {
             Ok(chunk) => {
                 self.rest.extend(chunk);
-                Next::More
+                AfterInput::More
             }
-            Err(TryRecvError::Empty) => Next::Quiet,
-            Err(TryRecvError::Disconnected) => Next::End,
+            Err(TryRecvError::Empty) => AfterInput::Quiet,
+            Err(TryRecvError::Disconnected) => AfterInput::End,
         };
-        self.has_ended = next == Next::End;
+        self.has_ended = next == AfterInput::End;
         let done = match &mut self.kind {
-            Kind::Journal { cursor, node, .. } => {
+            PipeSource::Journal { cursor, node, .. } => {
                 let mut done = 0;
                 for line in
                     self.rest.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"))
                 {
                     done += line.len();
-                    let Ok(entry) = serde_json::from_slice::<Entry>(line) else { continue };
+                    let Ok(entry) = serde_json::from_slice::<JournalEntry>(line) else { continue };
                     let program = entry.program.as_str().unwrap_or(JOURNAL);
                     let unit = if entry.unit.is_empty() { program } else { &entry.unit };
                     while self.logs.len() >= UNITS && !self.logs.contains_key(unit) {
@@ -135,7 +140,7 @@ impl Pipe {
                     let log = self.logs.entry(unit.to_string()).or_insert_with(|| unit_log(node, unit));
                     let text = if entry.message.is_array() { with_text(line) } else { None };
                     let (bytes, framing) = (text.as_deref().unwrap_or(line), Framing::Lines);
-                    let (offset, next) = (entry.time.parse().unwrap_or(0), Next::End);
+                    let (offset, next) = (entry.time.parse().unwrap_or(0), AfterInput::End);
                     engine.read(log, Input { bytes, framing, file: 0, offset, next, now }, out);
                     *cursor = entry.cursor;
                 }
@@ -146,7 +151,7 @@ impl Pipe {
                 }
                 done
             }
-            Kind::Input => {
+            PipeSource::Input => {
                 let Some(log) = self.logs.get_mut("") else { return false };
                 let (framing, offset) = (Framing::of(&self.rest), self.offset);
                 engine.read(
@@ -159,7 +164,7 @@ impl Pipe {
         self.rest.drain(..done);
         self.offset += done as u64;
         self.has_changed |= done > 0;
-        next == Next::More
+        next == AfterInput::More
     }
 
     pub fn logs(&mut self) -> impl Iterator<Item = &mut Log> {
@@ -168,7 +173,7 @@ impl Pipe {
 
     /// Returns where to continue after a restart. Standard input has no position.
     pub fn positions(&self) -> Vec<Position> {
-        let Kind::Journal { cursor, .. } = &self.kind else { return Vec::new() };
+        let PipeSource::Journal { cursor, .. } = &self.kind else { return Vec::new() };
         let position = |log: &Log| Position {
             log: log.name.clone(),
             source: log.source.clone(),
@@ -184,7 +189,7 @@ impl Pipe {
 
 impl Drop for Pipe {
     fn drop(&mut self) {
-        if let Kind::Journal { journalctl, .. } = &mut self.kind {
+        if let PipeSource::Journal { journalctl, .. } = &mut self.kind {
             let _ = journalctl.kill();
             let _ = journalctl.wait();
         }
@@ -229,7 +234,7 @@ mod tests {
 
     fn journal(text: String) -> Pipe {
         let journalctl = Command::new("true").spawn().unwrap();
-        let kind = Kind::Journal { journalctl, cursor: String::new(), node: "worker-1".into() };
+        let kind = PipeSource::Journal { journalctl, cursor: String::new(), node: "worker-1".into() };
         Pipe::new(io::Cursor::new(text), kind, HashMap::new(), 0)
     }
 

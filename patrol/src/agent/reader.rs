@@ -1,7 +1,7 @@
 //! The thread that reads the logs of a node.
 
 use super::{
-    find::{Found, containers, files},
+    find::{DiscoveredLog, containers, files},
     options::{Options, Rules as From},
     pipe::{JOURNAL, Pipe},
     positions::{Position, Positions},
@@ -224,7 +224,7 @@ impl Reader {
             }
         }
         self.label(&mut found);
-        let mut by_name: HashMap<String, Found> =
+        let mut by_name: HashMap<String, DiscoveredLog> =
             found.into_iter().map(|one| (one.name.clone(), one)).collect();
         let now = Timestamp::now();
         let mut gone = Vec::new();
@@ -276,7 +276,7 @@ impl Reader {
     }
 
     /// Adds labels of pods to their logs. A new log waits a few seconds for its labels.
-    fn label(&mut self, found: &mut [Found]) {
+    fn label(&mut self, found: &mut [DiscoveredLog]) {
         for found in found.iter_mut() {
             found.source.insert("node".into(), self.options.node.clone());
         }

@@ -1,12 +1,12 @@
 //! Follows one log through all its files. After a rotation, the old file is read to its end first.
 
 use super::{
-    file::{Beginning, Content, Part, id, parts},
-    find::Found,
+    file::{Beginning, Content, LogPart, id, parts},
+    find::DiscoveredLog,
     positions::Position,
 };
 use crate::{
-    engine::{Engine, Framing, Input, LONGEST, Log, Next, Rules},
+    engine::{AfterInput, Engine, Framing, Input, LONGEST, Log, Rules},
     report::Finding,
 };
 use jiff::Timestamp;
@@ -62,7 +62,7 @@ pub struct Tail {
 
 impl Tail {
     /// Continues at a stored position, or starts with a new log.
-    pub fn new(found: &Found, log: Log, position: Option<&Position>, begin: Begin) -> Tail {
+    pub fn new(found: &DiscoveredLog, log: Log, position: Option<&Position>, begin: Begin) -> Tail {
         let mut tail = Tail {
             log,
             path: found.path.clone(),
@@ -87,7 +87,7 @@ impl Tail {
                 Begin::Oldest => {
                     parts(&tail.path, tail.framing).ok().and_then(|parts| parts.into_iter().next())
                 }
-                Begin::Newest | Begin::End => Part::of(&tail.path),
+                Begin::Newest | Begin::End => LogPart::of(&tail.path),
             };
             if let Some(part) = part {
                 tail.file = part.id;
@@ -132,9 +132,9 @@ impl Tail {
         // The size of a compressed file is unknown. It ends where it does not fill the buffer.
         let size = metadata.as_ref().map_or(end + u64::from(length == buffer.len()), Metadata::len);
         let next = match () {
-            () if end < size || size != self.size => Next::More,
-            () if following.is_some() => Next::End,
-            () => Next::Quiet,
+            () if end < size || size != self.size => AfterInput::More,
+            () if following.is_some() => AfterInput::End,
+            () => AfterInput::Quiet,
         };
         let input = Input {
             bytes: &buffer[..length],
@@ -154,12 +154,12 @@ impl Tail {
         }
         let modified = metadata.and_then(|metadata| metadata.modified().ok());
         (self.size, self.modified) = (size, modified.unwrap_or(self.modified));
-        self.is_done = next == Next::Quiet;
+        self.is_done = next == AfterInput::Quiet;
         self.has_changed |= done > 0;
         Ok(match next {
-            Next::End => self.advance(following),
-            Next::More => end < size,
-            Next::Quiet => false,
+            AfterInput::End => self.advance(following),
+            AfterInput::More => end < size,
+            AfterInput::Quiet => false,
         })
     }
 
@@ -167,7 +167,7 @@ impl Tail {
     pub fn end(&mut self, engine: &mut Engine, buffer: &mut [u8], now: Timestamp, out: &mut Vec<Finding>) {
         while let Some(content) = &mut self.open {
             let Ok(length) = content.fill(buffer, self.offset) else { break };
-            let next = if length < buffer.len() { Next::End } else { Next::More };
+            let next = if length < buffer.len() { AfterInput::End } else { AfterInput::More };
             let input = Input {
                 bytes: &buffer[..length],
                 framing: self.framing,
@@ -177,7 +177,7 @@ impl Tail {
                 now,
             };
             self.offset += engine.read(&mut self.log, input, out) as u64;
-            if next == Next::End {
+            if next == AfterInput::End {
                 break;
             }
         }
@@ -206,7 +206,7 @@ impl Tail {
     /// Returns true if the log has ended: only compressed files are left.
     /// Returns false if the folder cannot be read.
     pub fn is_gone(&self) -> bool {
-        parts(&self.path, self.framing).is_ok_and(|parts| parts.iter().all(Part::is_compressed))
+        parts(&self.path, self.framing).is_ok_and(|parts| parts.iter().all(LogPart::is_compressed))
     }
 
     /// Reports missing records and findings that have ended.
@@ -254,12 +254,13 @@ impl Tail {
     }
 
     /// Finds a copy of the current file that logrotate or kubelet has made.
-    fn copy_in(&self, parts: &[Part]) -> Option<usize> {
-        let begins = |part: &Part| {
+    fn copy_in(&self, parts: &[LogPart]) -> Option<usize> {
+        let begins = |part: &LogPart| {
             let content = Content::open(&part.path);
             content.is_ok_and(|mut content| content.begins_with(&self.beginning))
         };
-        let is_copy = |part: &Part| part.path != self.path && part.modified >= self.modified && begins(part);
+        let is_copy =
+            |part: &LogPart| part.path != self.path && part.modified >= self.modified && begins(part);
         if self.beginning.is_empty() { None } else { parts.iter().position(is_copy) }
     }
 
@@ -282,7 +283,7 @@ impl Tail {
     }
 
     /// Returns the file after the current one, if the program already writes to it.
-    fn following(&self) -> Option<Part> {
+    fn following(&self) -> Option<LogPart> {
         let parts = parts(&self.path, self.framing).ok()?;
         let current = self.copy.unwrap_or(self.file);
         let current = parts.iter().position(|part| part.id == current).or_else(|| self.copy_in(&parts));
@@ -291,14 +292,14 @@ impl Tail {
             None => parts.iter().position(|part| part.modified >= self.modified)?,
         };
         // logrotate creates the new file before it tells the program to use it.
-        let is_recent = |part: &Part| part.modified.elapsed().is_ok_and(|age| age < REOPEN);
+        let is_recent = |part: &LogPart| part.modified.elapsed().is_ok_and(|age| age < REOPEN);
         let may_grow = current.is_some_and(|current| is_recent(&parts[current]));
-        let is_used = |next: &Part| next.size > 0 || next.path != self.path || !may_grow;
+        let is_used = |next: &LogPart| next.size > 0 || next.path != self.path || !may_grow;
         parts.into_iter().nth(next).filter(is_used)
     }
 
     /// Continues with the next file. Returns false if there is none.
-    fn advance(&mut self, next: Option<Part>) -> bool {
+    fn advance(&mut self, next: Option<LogPart>) -> bool {
         self.is_done = next.is_none();
         let Some(next) = next else { return false };
         (self.file, self.offset, self.size) = (next.id, 0, 0);

@@ -3,12 +3,12 @@
 use super::{
     format::Level,
     mask::personal,
-    memory::{Memory, Missing, Open, key},
+    memory::{ActiveFinding, Memory, Missing, key},
     record::Record,
     rules::{Compiled, Rules, Set, signed},
 };
 use crate::{
-    patterns::{Groups, Place},
+    patterns::{Groups, PatternMatch},
     report::{Finding, NEW_ERROR, NEW_WARNING, Pattern},
     rule::{Rule, Source, When},
 };
@@ -46,7 +46,7 @@ pub struct Log {
     /// The rules whose filter selects this log.
     reads: Set,
     groups: Groups,
-    seen: Vec<Seen>,
+    seen: Vec<PatternCount>,
     /// The last counted records, each with the key of its count.
     samples: VecDeque<(String, String)>,
     /// The warning about too many counts was logged already.
@@ -54,7 +54,7 @@ pub struct Log {
 }
 
 /// A message pattern since the last call of [`Log::patterns`].
-struct Seen {
+struct PatternCount {
     count: u64,
     first: Timestamp,
     level: Level,
@@ -240,7 +240,7 @@ impl Log {
         self.samples = others;
         // A finding shows only records within the time of the rule.
         let lines = own.iter().skip(own.len().saturating_sub(need));
-        let open = Open { id: format!("{id}:{key}"), since: written, last: written };
+        let open = ActiveFinding { id: format!("{id}:{key}"), since: written, last: written };
         let summary = match need {
             _ if rule.name == NEW_ERROR => "A new error message.".into(),
             _ if rule.name == NEW_WARNING => "A new warning that repeats.".into(),
@@ -285,7 +285,8 @@ impl Log {
         if missing.open.is_some() || now <= since {
             return;
         }
-        let open = Open { id: format!("{}/{}:{}", self.name, rule.name, missing.last), since, last: since };
+        let open =
+            ActiveFinding { id: format!("{}/{}:{}", self.name, rule.name, missing.last), since, last: since };
         let summary = format!("No matching log line for {lasting:#}.");
         out.push(Finding { summary, ..open.finding(&rule.name, rule.severity, &self.source) });
         missing.open = Some(open);
@@ -330,13 +331,20 @@ impl Log {
             return;
         }
         let at = match self.groups.place(&message) {
-            Place::None => return,
-            Place::Known(at) => at,
-            Place::New(at) => {
+            PatternMatch::None => return,
+            PatternMatch::Known(at) => at,
+            PatternMatch::New(at) => {
                 let level = record.format.level(record.text);
                 let first = record.written(context.now).min(context.now);
                 let is_watched = level != Level::Other;
-                self.seen.push(Seen { count: 0, first, level, is_watched, reported: None, is_new: true });
+                self.seen.push(PatternCount {
+                    count: 0,
+                    first,
+                    level,
+                    is_watched,
+                    reported: None,
+                    is_new: true,
+                });
                 at
             }
         };

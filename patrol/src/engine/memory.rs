@@ -52,12 +52,12 @@ pub(super) struct Count {
     /// Unix times in milliseconds of the last matching records.
     /// Contains at most as many as the rule needs, and none older than `within`.
     pub times: VecDeque<i64>,
-    pub open: Option<Open>,
+    pub open: Option<ActiveFinding>,
 }
 
 /// An active finding.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Open {
+pub(crate) struct ActiveFinding {
     pub id: String,
     pub since: Timestamp,
     /// When a record last matched.
@@ -69,7 +69,7 @@ pub(crate) struct Missing {
     pub severity: u8,
     /// When a record last matched. At first, the time when reading began.
     pub last: Timestamp,
-    pub open: Option<Open>,
+    pub open: Option<ActiveFinding>,
 }
 
 impl Memory {
@@ -152,7 +152,7 @@ pub(super) fn key(rule: &str, per: &BTreeMap<String, String>) -> String {
     per.iter().fold(rule.to_string(), |key, (name, value)| format!("{key}\n{name}={value}"))
 }
 
-impl Open {
+impl ActiveFinding {
     /// Returns the finding as it was reported, but without details.
     pub fn finding(&self, rule: &str, severity: u8, source: &Source) -> Finding {
         Finding {

@@ -35,13 +35,13 @@ pub struct Input<'a> {
     pub file: u64,
     /// The offset of `bytes` in the file.
     pub offset: u64,
-    pub next: Next,
+    pub next: AfterInput,
     pub now: Timestamp,
 }
 
 /// What follows after the bytes of an [`Input`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum AfterInput {
     /// More bytes follow soon, so the last record may continue.
     More,
     /// No bytes follow for now. The last record is complete, unless its line has no end yet.
@@ -92,7 +92,7 @@ impl Engine {
         let mut at = 0;
         if log.memory.in_line {
             let end = memchr(b'\n', bytes);
-            log.memory.in_line = end.is_none() && input.next != Next::End;
+            log.memory.in_line = end.is_none() && input.next != AfterInput::End;
             at = end.map_or(bytes.len(), |end| end + 1);
         }
         let mut context = Context {
@@ -116,7 +116,7 @@ impl Engine {
         while at < bytes.len() {
             let (end, next) = match memchr(b'\n', &bytes[at..]) {
                 Some(length) => (at + length, at + length + 1),
-                None if input.next == Next::End => (bytes.len(), bytes.len()),
+                None if input.next == AfterInput::End => (bytes.len(), bytes.len()),
                 None if bytes.len() - at > LONGEST => {
                     log.memory.in_line = true;
                     (at + LONGEST, bytes.len())
@@ -163,17 +163,17 @@ impl Engine {
             }
             if open.is_cut {
                 let is_long = bytes.len() - open.start > LONGEST;
-                if input.next == Next::More && !is_long {
+                if input.next == AfterInput::More && !is_long {
                     break;
                 }
-                log.memory.ahead[stream].in_line = is_long && input.next != Next::End;
+                log.memory.ahead[stream].in_line = is_long && input.next != AfterInput::End;
                 if let Some(done) = pending.take() {
                     judge(log, done, &joined[..]);
                 }
             }
         }
         let done = match pending {
-            Some(last) if input.next == Next::More && at - last.start <= LONGEST => last.start,
+            Some(last) if input.next == AfterInput::More && at - last.start <= LONGEST => last.start,
             Some(last) => {
                 judge(log, last, &joined[..]);
                 at

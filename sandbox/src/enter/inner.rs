@@ -6,7 +6,7 @@ use super::{calls, files, root};
 use crate::layer::{Layer, LayerState};
 use crate::limits::Limits;
 use crate::outcome::Ended;
-use crate::wire::{self, Job, Message, SetupReport};
+use crate::wire::{self, Job, ProcessReport, SetupReport};
 use rustix::io::Errno;
 use rustix::process::{
     DumpableBehavior, Resource, Rlimit, Signal, geteuid, set_dumpable_behavior,
@@ -42,13 +42,13 @@ pub fn run() -> io::Result<()> {
     let missing: Vec<&Layer> = job.required.iter().filter(|layer| !setup.is_active(**layer)).collect();
     // The caller reports which required layers are missing.
     let may_start = missing.is_empty();
-    wire::send(&socket, &Message::Prepared(setup))?;
+    wire::send(&socket, &ProcessReport::Prepared(setup))?;
     let ended = match prepared {
         _ if !may_start => Ended::NotStarted("a required layer is missing".into()),
         Err(why) => Ended::NotStarted(why),
         Ok(()) => start(&job),
     };
-    wire::send(&socket, &Message::Ended(ended))
+    wire::send(&socket, &ProcessReport::Ended(ended))
 }
 
 /// Applies all layers, starting with those that need the most privileges.

@@ -5,7 +5,7 @@
 use super::inner::INNER;
 use crate::layer::Layer;
 use crate::outcome::Ended;
-use crate::wire::{self, Job, Message, SetupReport};
+use crate::wire::{self, Job, ProcessReport, SetupReport};
 use nix::sched::{CloneFlags, unshare};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
@@ -38,7 +38,7 @@ pub fn run() -> io::Result<()> {
     let disabled = std::env::args().nth(2).unwrap_or_default();
     let disabled: BTreeSet<Layer> = serde_json::from_str(&disabled)?;
     let setup = enter(&disabled);
-    let mut inner = Inner::start()?;
+    let mut inner = InnerProcess::start()?;
     // This process may have started long ago, so the deadline counts from the arrival of the job.
     let job: Job = match wire::receive(&caller) {
         Ok(job) => job,
@@ -143,13 +143,13 @@ fn keep_capabilities_for_inner() -> rustix::io::Result<()> {
 }
 
 /// An inner process that waits for its job.
-struct Inner {
+struct InnerProcess {
     child: Child,
     socket: UnixStream,
 }
 
-impl Inner {
-    fn start() -> io::Result<Inner> {
+impl InnerProcess {
+    fn start() -> io::Result<InnerProcess> {
         let (socket, theirs) = UnixStream::pair()?;
         let child = Command::new("/proc/self/exe")
             .arg(INNER)
@@ -157,19 +157,19 @@ impl Inner {
             .stdin(OwnedFd::from(theirs))
             .process_group(0)
             .spawn()?;
-        Ok(Inner { child, socket })
+        Ok(InnerProcess { child, socket })
     }
 }
 
 /// Sends the job to the inner process, and waits until the script must end or has ended.
 fn watch(
     caller: &UnixStream,
-    inner: Inner,
+    inner: InnerProcess,
     job: &Job,
     setup: SetupReport,
     deadline: Instant,
-) -> io::Result<Vec<Message>> {
-    let Inner { mut child, socket } = inner;
+) -> io::Result<Vec<ProcessReport>> {
+    let InnerProcess { mut child, socket } = inner;
     // The inner process first confirms that it will not outlive this process.
     let started = wire::receive::<()>(&socket).and_then(|()| wire::send(&socket, &(job, setup)));
     let mut received = Vec::new();
@@ -178,14 +178,14 @@ fn watch(
         Err(_) => StopReason::Inner,
     };
     let status = end(&mut child)?;
-    let mut messages: Vec<Message> =
+    let mut messages: Vec<ProcessReport> =
         received.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect();
-    if !messages.iter().any(|message| matches!(message, Message::Ended(_))) {
+    if !messages.iter().any(|message| matches!(message, ProcessReport::Ended(_))) {
         messages.push(match reason {
-            StopReason::Deadline => Message::Ended(Ended::Deadline),
-            StopReason::Caller => Message::Aborted,
+            StopReason::Deadline => ProcessReport::Ended(Ended::Deadline),
+            StopReason::Caller => ProcessReport::Aborted,
             StopReason::Inner => {
-                Message::Ended(Ended::NotStarted(format!("the inner process ended early: {status}")))
+                ProcessReport::Ended(Ended::NotStarted(format!("the inner process ended early: {status}")))
             }
         });
     }

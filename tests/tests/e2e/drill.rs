@@ -69,7 +69,10 @@ async fn a_drill_is_reported_and_a_suite_fails_if_healing_gets_worse() {
     )
     .await;
     assert_eq!(code, Some(0), "{said}\n{}", env.logs());
-    assert!(said.contains("by rule \"back\", verified after") && said.contains("1 of 1 drills as expected"), "{said}");
+    assert!(
+        said.contains("by rule \"back\", verified after") && said.contains("1 of 1 drills as expected"),
+        "{said}"
+    );
 
     let (_, all) =
         env.api("ann").call(Method::GET, "/requests?action=drill", None, None).await.expect("requests");

@@ -1,8 +1,8 @@
 //! Checks that the manifests in `deploy/` and in the chart match the types of Kubernetes.
 
 use crate::helm::{Helm, documents};
-use actions::policy::{Asked, Policy};
-use actions::rights::Needed;
+use actions::policy::{Policy, RequestFacts};
+use actions::rights::NeededRights;
 use jiff::Timestamp;
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
@@ -398,7 +398,7 @@ fn a_cluster_that_impersonates_people_gets_the_role_that_petrel_rbac_prints() {
         helm.render(&format!("{{{people}, clusters: [{{name: main, watch: true, impersonate: true}}]}}"));
     let text = objects.iter().find_map(|object| object["data"]["policy.toml"].as_str()).expect("a policy");
     let policy = Policy::parse("policy.toml", text).expect("a valid policy");
-    let needed = Needed::by_all().and_impersonating(policy.kubernetes_users());
+    let needed = NeededRights::by_all().and_impersonating(policy.kubernetes_users());
     assert_eq!(rules(&objects), rules(&documents(&needed.manifest())));
     let refused = helm.try_render("{rbac: {readOnly: true}, clusters: [{name: main, impersonate: true}]}");
     assert!(refused.expect_err("a contradiction").contains("in people's names"));
@@ -420,7 +420,7 @@ fn nobody_replaces_petrels_own_pods_through_petrel() {
             break_glass,
             ..Ask::new("k".into(), actor.clone(), "set-image", target)
         };
-        let asked = Asked {
+        let asked = RequestFacts {
             who: &who,
             ask: &ask,
             cluster_labels: &labels,

@@ -17,7 +17,7 @@ pub struct Glob {
 
 /// A file in the listing of a folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct ListedFile {
     /// The inode distinguishes the file from a later one with the same name.
     pub inode: u64,
     pub size: u64,
@@ -30,9 +30,9 @@ pub struct Found {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Job {
     /// Remove an older file of a log.
-    Remove(Found),
+    Remove(ListedFile),
     /// Compress the log into a new file, then empty it.
-    Rotate(Found),
+    Rotate(ListedFile),
 }
 
 impl Glob {
@@ -63,7 +63,7 @@ impl Glob {
 }
 
 /// Parses a listing. Skips links and files with several hard links, which may be used elsewhere.
-pub fn read(listed: &str) -> Vec<Found> {
+pub fn read(listed: &str) -> Vec<ListedFile> {
     const KIND: u32 = 0o170000;
     const REGULAR: u32 = 0o100000;
     let line = |line: &str| {
@@ -76,7 +76,7 @@ pub fn read(listed: &str) -> Vec<Found> {
         let changed = parts.next()?.parse().ok()?;
         let name = parts.next()?.strip_prefix("./")?;
         let is_name = !name.is_empty() && !name.contains('/') && !name.chars().any(char::is_control);
-        is_name.then(|| Found { inode, size, changed, name: name.to_string() })
+        is_name.then(|| ListedFile { inode, size, changed, name: name.to_string() })
     };
     listed.lines().filter_map(line).collect()
 }
@@ -84,8 +84,8 @@ pub fn read(listed: &str) -> Vec<Found> {
 /// Returns the files to change. Removals come first, because compressing needs space.
 /// Keeps the newest `keep` older files of each log, including the new one.
 /// If an application starts a new file each day, its newest file stays unchanged.
-pub fn choose(glob: &Glob, found: &[Found], keep: usize) -> Vec<Job> {
-    let mut families: BTreeMap<String, Vec<&Found>> = BTreeMap::new();
+pub fn choose(glob: &Glob, found: &[ListedFile], keep: usize) -> Vec<Job> {
+    let mut families: BTreeMap<String, Vec<&ListedFile>> = BTreeMap::new();
     for file in found {
         let family = family(&file.name);
         if is_log(&family) && (glob.matches(&file.name) || glob.matches(&family)) {
@@ -137,7 +137,7 @@ impl Job {
         [".gz", ".bz2", ".xz", ".zst"].iter().any(|ending| self.name().ends_with(ending))
     }
 
-    fn found(&self) -> &Found {
+    fn found(&self) -> &ListedFile {
         match self {
             Job::Remove(found) | Job::Rotate(found) => found,
         }
@@ -169,8 +169,8 @@ mod tests {
     }
 
     /// Creates files with these names, newest first.
-    fn files(names: &[&str]) -> Vec<Found> {
-        let file = |(age, name): (usize, &&str)| Found {
+    fn files(names: &[&str]) -> Vec<ListedFile> {
+        let file = |(age, name): (usize, &&str)| ListedFile {
             inode: age as u64 + 1,
             size: 10,
             changed: 1_000_000 - age as i64,

@@ -150,12 +150,12 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 }
 
 /// Where logs are rotated: in a container of a pod, or on the machine of a node.
-struct Place {
+struct LogLocation {
     object: ObjectRef,
     container: Option<String>,
 }
 
-impl Place {
+impl LogLocation {
     /// Returns a description such as `pod checkout-7`.
     fn words(&self) -> String {
         format!("{} {}", self.object.kind.to_ascii_lowercase(), self.object.name)
@@ -185,10 +185,10 @@ impl Place {
     }
 }
 
-async fn places(subject: &Subject, wanted: Option<&str>) -> Result<Vec<Place>> {
+async fn places(subject: &Subject, wanted: Option<&str>) -> Result<Vec<LogLocation>> {
     if subject.reference.kind == "Node" {
         return match wanted {
-            None => Ok(vec![Place { object: subject.reference.clone(), container: None }]),
+            None => Ok(vec![LogLocation { object: subject.reference.clone(), container: None }]),
             Some(_) => Err(PlanError::Invalid("leave out --container: a node has none".into())),
         };
     }
@@ -200,7 +200,7 @@ async fn places(subject: &Subject, wanted: Option<&str>) -> Result<Vec<Place>> {
     for pod in pods.iter().filter(|pod| pod["metadata"]["deletionTimestamp"].is_null()) {
         let container = container(pod, wanted).map_err(PlanError::Invalid)?;
         if runs(pod, &container) {
-            places.push(Place { object: reference(pod), container: Some(container) });
+            places.push(LogLocation { object: reference(pod), container: Some(container) });
         }
     }
     places.sort_by(|a, b| a.object.name.cmp(&b.object.name));
@@ -268,7 +268,7 @@ struct Chosen {
 }
 
 /// Lists the folder, and checks the beginning of each file that would be changed.
-async fn choose(cluster: &Cluster, place: &Place, glob: &Glob, keep: usize) -> Result<Chosen> {
+async fn choose(cluster: &Cluster, place: &LogLocation, glob: &Glob, keep: usize) -> Result<Chosen> {
     let run = async |script: &str, words: Vec<String>| {
         let command = command(script, &glob.folder, words.into_iter());
         let done = place.run(cluster, &command).await?;

@@ -6,7 +6,7 @@ use actions::{
     cluster::{Cluster, Clusters},
     outside::CallError,
     policy::{Policy, PolicyHandle},
-    rights::{Missing, Needed},
+    rights::{MissingRights, NeededRights},
 };
 use http::Method;
 use jiff::Timestamp;
@@ -61,7 +61,7 @@ pub async fn check(config: &Config, report: &mut Report) {
 
 /// Warns about each missing Kubernetes right, with the allowed commands that need it.
 async fn rights(cluster: &Cluster, policy: &Policy, what: &str, report: &Report) {
-    match Needed::by(policy, cluster).missing(cluster).await {
+    match NeededRights::by(policy, cluster).missing(cluster).await {
         Ok(missing) if missing.is_empty() => {
             let people =
                 if cluster.impersonates() { ", and may act in the name of every person" } else { "" };
@@ -69,7 +69,7 @@ async fn rights(cluster: &Cluster, policy: &Policy, what: &str, report: &Report)
             report.ok(what, &text);
         }
         Ok(missing) => {
-            for Missing { commands, rights } in missing {
+            for MissingRights { commands, rights } in missing {
                 report.warn(
                     what,
                     &format!("{} will not work: not allowed to {}", commands.join(", "), rights.join(", ")),

@@ -6,7 +6,7 @@ use actions::secret::hide;
 use anyhow::{Context, Result};
 use clap::Args;
 use jiff::Timestamp;
-use patrol::engine::{Engine, Framing, Input, LONGEST, Log, Next, Rules};
+use patrol::engine::{AfterInput, Engine, Framing, Input, LONGEST, Log, Rules};
 use patrol::report::Finding;
 use patrol::rule::{Rule, Source};
 use std::{collections::BTreeMap, fs::File, io::Read, path::PathBuf, process::ExitCode, sync::Arc};
@@ -35,11 +35,11 @@ impl Test {
         let mut log = Log::new("test", Source::new(), Default::default(), Timestamp::MIN);
         let mut findings: BTreeMap<String, u64> = BTreeMap::new();
         let (mut rest, mut chunk, mut offset, mut found) = (Vec::new(), vec![0; 4 * LONGEST], 0, Vec::new());
-        let mut next = Next::More;
-        while next != Next::End {
+        let mut next = AfterInput::More;
+        while next != AfterInput::End {
             let length = file.read(&mut chunk).context("cannot read the log")?;
             rest.extend_from_slice(&chunk[..length]);
-            next = if length == 0 { Next::End } else { Next::More };
+            next = if length == 0 { AfterInput::End } else { AfterInput::More };
             let framing = Framing::of(&rest);
             let input = Input { bytes: &rest, framing, file: 0, offset, next, now: Timestamp::now() };
             let done = engine.read(&mut log, input, &mut found);

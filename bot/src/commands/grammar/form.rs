@@ -2,7 +2,7 @@
 
 use super::arguments::{ALL, NAMESPACE};
 use super::split::join;
-use super::tree::{Entry, entry};
+use super::tree::{CommandEntry, entry};
 use actions::catalogue::Kind;
 use clap::{Arg, ArgAction};
 use std::{collections::BTreeMap, ops::RangeInclusive};
@@ -33,11 +33,11 @@ pub enum Takes {
 pub fn fields(command: &str) -> Option<Vec<Field>> {
     let entry = entry(command)?;
     let kind = |arg: &Arg| match entry {
-        Entry::Action(action) => {
+        CommandEntry::Action(action) => {
             let mut parameters = action.definition().parameters.iter();
             parameters.find(|one| one.name == arg.get_id().as_str()).map(|one| &one.kind)
         }
-        Entry::Query(_) | Entry::Own(_) => None,
+        CommandEntry::Query(_) | CommandEntry::Own(_) => None,
     };
     let mut fields = Vec::new();
     let mut positionals = 0;
@@ -135,7 +135,7 @@ mod tests {
     use clap::parser::ValueSource;
 
     /// Fills in a form with the values of a command line.
-    fn filled(entry: &Entry, line: &str) -> BTreeMap<String, String> {
+    fn filled(entry: &CommandEntry, line: &str) -> BTreeMap<String, String> {
         let words: Vec<String> = split(line).unwrap().into_iter().map(|word| word.text).collect();
         let start = words.iter().position(|word| entry.name().ends_with(word.as_str())).unwrap() + 1;
         let words = [entry.name().to_string()].into_iter().chain(words[start..].iter().cloned());
@@ -163,7 +163,7 @@ mod tests {
             Ok(line) => line.canonical().to_string(),
             Err(card) => panic!("{line}: {card:?}"),
         };
-        let examples: Vec<(Entry, String)> =
+        let examples: Vec<(CommandEntry, String)> =
             entries().iter().map(|entry| (*entry, example(&entry.command()).unwrap())).collect();
         for (entry, typed) in examples {
             let made = line(entry.name(), &filled(&entry, &typed)).unwrap();

@@ -1,13 +1,13 @@
 //! Translates kubectl commands and questions in plain words to Petrel's commands.
 
 use super::split::Word;
-use super::tree::{BREAK_GLASS, Entry, entry, is_command};
+use super::tree::{BREAK_GLASS, CommandEntry, entry, is_command};
 use actions::cluster::by_word;
 
 /// Accepts `/help` and kubectl queries such as `kubectl -n shop get pods -o wide`. For other
 /// kubectl commands, Petrel suggests its own command instead.
 pub fn accept(mut words: Vec<Word>) -> Vec<Word> {
-    let is_query = |word: &Word| matches!(entry(&word.text), Some(Entry::Query(_)));
+    let is_query = |word: &Word| matches!(entry(&word.text), Some(CommandEntry::Query(_)));
     if let Some(first) = words.first_mut()
         && let Some(name) = first.text.strip_prefix('/').filter(|name| is_command(name))
     {

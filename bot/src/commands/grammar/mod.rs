@@ -33,7 +33,7 @@ use clap::ArgMatches;
 use ledger::Target;
 use serde_json::Value;
 use split::{Word, split};
-use tree::{Entry, entry, joined, named, tree};
+use tree::{CommandEntry, entry, joined, named, tree};
 use wrong::{Lacks, Wrong};
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -123,8 +123,8 @@ pub fn parse(text: &str, context: &Context<'_>) -> Result<Line, Box<Card>> {
     let words = habit::accept(words);
     understand(&words, file, context).map_err(|failed| {
         Box::new(match failed {
-            Failed::Help(topic) => command_help(topic.as_deref()),
-            Failed::Wrong(wrong) => {
+            ParseFailure::Help(topic) => command_help(topic.as_deref()),
+            ParseFailure::Wrong(wrong) => {
                 // Suggest no corrected command as a button, because a button cannot send the file.
                 let instead = match file {
                     None => instead(&wrong, text, context, MOST_CORRECTIONS),
@@ -148,8 +148,8 @@ fn instead(wrong: &Wrong, line: &str, context: &Context<'_>, left: u8) -> Option
     let corrected = join(texts);
     match understand(&habit::accept(split(&corrected).ok()?), None, context) {
         Ok(line) => Some(send_instead(line.canonical().into(), false)),
-        Err(Failed::Wrong(next)) => instead(&next, &corrected, context, left - 1),
-        Err(Failed::Help(_)) => None,
+        Err(ParseFailure::Wrong(next)) => instead(&next, &corrected, context, left - 1),
+        Err(ParseFailure::Help(_)) => None,
     }
 }
 
@@ -186,24 +186,24 @@ pub fn is_about(name: &str) -> bool {
 }
 
 /// The reason why a text is not a command.
-enum Failed {
+enum ParseFailure {
     /// The text is empty or asks for `--help`.
     Help(Option<String>),
     Wrong(Wrong),
 }
 
-impl From<Wrong> for Failed {
+impl From<Wrong> for ParseFailure {
     fn from(wrong: Wrong) -> Self {
-        Failed::Wrong(wrong)
+        ParseFailure::Wrong(wrong)
     }
 }
 
-fn understand(words: &[Word], file: Option<&str>, context: &Context<'_>) -> Result<Line, Failed> {
+fn understand(words: &[Word], file: Option<&str>, context: &Context<'_>) -> Result<Line, ParseFailure> {
     let mut texts: Vec<String> = words.iter().map(|word| word.text.clone()).collect();
     match texts.first_mut() {
         // Phone keyboards capitalize the first letter.
         Some(first) => first.make_ascii_lowercase(),
-        None => return Err(Failed::Help(None)),
+        None => return Err(ParseFailure::Help(None)),
     }
     let at = usize::from(texts[0] == BREAK_GLASS);
     if let Some([first, second]) = texts.get(at..at + 2)
@@ -212,32 +212,33 @@ fn understand(words: &[Word], file: Option<&str>, context: &Context<'_>) -> Resu
         drop(texts.splice(at..at + 2, [name.to_string()]));
     }
     // Clone the command tree, because clap changes it while parsing.
-    let matches =
-        clap::Command::clone(&tree()).try_get_matches_from(&texts).map_err(|error| match error.kind() {
-            clap::error::ErrorKind::DisplayHelp
-            | clap::error::ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-                let topic = texts.iter().find(|text| entry(text).is_some()).cloned();
-                Failed::Help(topic.or_else(|| (texts[0] == BREAK_GLASS).then(|| BREAK_GLASS.to_string())))
-            }
-            _ => Failed::Wrong(wrong::clap(&error, words)),
-        })?;
+    let matches = clap::Command::clone(&tree()).try_get_matches_from(&texts).map_err(|error| match error
+        .kind()
+    {
+        clap::error::ErrorKind::DisplayHelp
+        | clap::error::ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            let topic = texts.iter().find(|text| entry(text).is_some()).cloned();
+            ParseFailure::Help(topic.or_else(|| (texts[0] == BREAK_GLASS).then(|| BREAK_GLASS.to_string())))
+        }
+        _ => ParseFailure::Wrong(wrong::clap(&error, words)),
+    })?;
     // clap has already refused a line without a command.
-    let Some((name, inner)) = matches.subcommand() else { return Err(Failed::Help(None)) };
+    let Some((name, inner)) = matches.subcommand() else { return Err(ParseFailure::Help(None)) };
     let (name, inner, break_glass) = match inner.subcommand() {
         Some((action, deeper)) if name == BREAK_GLASS => (action, deeper, true),
         _ => (name, inner, false),
     };
-    let Some(entry) = entry(name) else { return Err(Failed::Help(None)) };
+    let Some(entry) = entry(name) else { return Err(ParseFailure::Help(None)) };
     let command = entry.command();
     match entry {
-        Entry::Action(action) => Ok(Line::Ask(ask(action, inner, break_glass, words, file, context)?)),
-        Entry::Query(query) => {
+        CommandEntry::Action(action) => Ok(Line::Ask(ask(action, inner, break_glass, words, file, context)?)),
+        CommandEntry::Query(query) => {
             let cluster = cluster(inner, words, context)?;
             let namespace = if inner.get_flag(ALL) { None } else { namespace(inner, context) };
             let canonical = print::print(None, &command, inner, Some((&cluster, namespace.as_deref())));
             Ok(Line::Query(QueryLine { query, cluster, namespace, matches: inner.clone(), canonical }))
         }
-        Entry::Own(own) if own.wants_target() => {
+        CommandEntry::Own(own) if own.wants_target() => {
             let cluster = cluster(inner, words, context)?;
             let target = inner.try_get_one::<Named>("target").ok().flatten();
             let namespace = place_of(target.map_or("", |target| &target.kind), inner, context)?;
@@ -245,7 +246,7 @@ fn understand(words: &[Word], file: Option<&str>, context: &Context<'_>) -> Resu
             let cluster = Some(cluster);
             Ok(Line::Own(OwnLine { command: own, cluster, namespace, matches: inner.clone(), canonical }))
         }
-        Entry::Own(own) => {
+        CommandEntry::Own(own) => {
             let canonical = print::print(None, &command, inner, None);
             Ok(Line::Own(OwnLine {
                 command: own,
@@ -290,7 +291,7 @@ fn ask(
     }
     let canonical = print::print(
         break_glass.then_some(BREAK_GLASS),
-        &Entry::Action(action).command(),
+        &CommandEntry::Action(action).command(),
         inner,
         Some((&cluster, namespace.as_deref())),
     );

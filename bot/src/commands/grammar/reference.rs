@@ -1,6 +1,6 @@
 //! Help texts: the list of commands, the help of one command, and the page `docs/COMMANDS.md`.
 
-use super::tree::{BREAK_GLASS, Entry, GROUPS, RUNBOOKS, entries, entry, example, tree};
+use super::tree::{BREAK_GLASS, CommandEntry, GROUPS, RUNBOOKS, entries, entry, example, tree};
 use super::wrong::nearest;
 use crate::cards::{Card, Code, Tone};
 use std::fmt::Write;
@@ -21,7 +21,7 @@ pub fn command_help(topic: Option<&str>) -> Card {
             Card { code, ..Card::titled(Tone::Neutral, title) }
         }
         None => {
-            let near = nearest(topic, entries().iter().map(Entry::name));
+            let near = nearest(topic, entries().iter().map(CommandEntry::name));
             let near = near.map(|near| format!("Did you mean `help {near}`?"));
             Card {
                 text: Some(near.unwrap_or_else(|| "`help` lists all commands.".into())),
@@ -48,7 +48,7 @@ pub fn overview() -> Card {
             // Show only names, because a chat message has little room.
             let entries = entries();
             let names: Vec<&str> =
-                entries.iter().filter(|entry| entry.group() == group).map(Entry::name).collect();
+                entries.iter().filter(|entry| entry.group() == group).map(CommandEntry::name).collect();
             for names in names.chunks(4) {
                 let _ = writeln!(text, "  {}", names.join("  "));
             }
@@ -83,7 +83,7 @@ pub struct Described {
 
 /// Returns all commands in the order of `help`.
 pub fn described() -> Vec<Described> {
-    let describe = |entry: &Entry| Described {
+    let describe = |entry: &CommandEntry| Described {
         group: entry.group(),
         name: entry.name().to_string(),
         about: about(&entry.command()),
@@ -116,7 +116,7 @@ fn about(command: &clap::Command) -> String {
 }
 
 /// Returns usage, arguments and the example of a command as plain text.
-fn details(entry: &Entry) -> String {
+fn details(entry: &CommandEntry) -> String {
     let command = entry.command();
     let example = example(&command);
     let plain = command.about(None::<&str>).after_help(None::<&str>).disable_help_flag(true);

@@ -10,43 +10,43 @@ use clap::{Arg, ArgAction, ColorChoice};
 use std::sync::Arc;
 
 #[derive(Clone, Copy)]
-pub enum Entry {
+pub enum CommandEntry {
     Action(&'static dyn Action),
     Query(&'static dyn Query),
     Own(OwnCommand),
 }
 
-impl Entry {
+impl CommandEntry {
     pub fn name(&self) -> &'static str {
         match self {
-            Entry::Action(action) => action.name(),
-            Entry::Query(query) => query.name(),
-            Entry::Own(own) => own.name(),
+            CommandEntry::Action(action) => action.name(),
+            CommandEntry::Query(query) => query.name(),
+            CommandEntry::Own(own) => own.name(),
         }
     }
 
     /// Returns the heading of the command in `help`.
     pub fn group(&self) -> &'static str {
         match self {
-            Entry::Action(action) if action.is_runbook() => RUNBOOKS,
-            Entry::Action(_) => "Change",
-            Entry::Query(_) => "Look",
-            Entry::Own(own) => own.group(),
+            CommandEntry::Action(action) if action.is_runbook() => RUNBOOKS,
+            CommandEntry::Action(_) => "Change",
+            CommandEntry::Query(_) => "Look",
+            CommandEntry::Own(own) => own.group(),
         }
     }
 
     pub fn file(&self) -> Option<&'static Parameter> {
         match self {
-            Entry::Action(action) => action.definition().file(),
-            Entry::Query(_) | Entry::Own(_) => None,
+            CommandEntry::Action(action) => action.definition().file(),
+            CommandEntry::Query(_) | CommandEntry::Own(_) => None,
         }
     }
 
     /// Returns the clap command, including the common options.
     pub fn command(&self) -> clap::Command {
         let command = match self {
-            Entry::Action(action) => for_changes(with_place(action.command())),
-            Entry::Query(query) => with_place(query.command()).arg(
+            CommandEntry::Action(action) => for_changes(with_place(action.command())),
+            CommandEntry::Query(query) => with_place(query.command()).arg(
                 Arg::new(ALL)
                     .short('A')
                     .long("all-namespaces")
@@ -54,8 +54,8 @@ impl Entry {
                     .conflicts_with(NAMESPACE)
                     .action(ArgAction::SetTrue),
             ),
-            Entry::Own(own) if own.wants_target() => with_place(own.command()),
-            Entry::Own(own) => own.command(),
+            CommandEntry::Own(own) if own.wants_target() => with_place(own.command()),
+            CommandEntry::Own(own) => own.command(),
         };
         command.name(self.name()).color(ColorChoice::Never).term_width(88)
     }
@@ -73,7 +73,7 @@ pub const BREAK_GLASS: &str = "break-glass";
 struct Grammar {
     /// Identifies the loaded runbooks that this grammar contains.
     generation: u64,
-    entries: Arc<[Entry]>,
+    entries: Arc<[CommandEntry]>,
     tree: Arc<clap::Command>,
 }
 
@@ -84,12 +84,12 @@ fn grammar() -> Arc<Grammar> {
     if let Some(current) = CURRENT.load_full().filter(|current| current.generation == generation) {
         return current;
     }
-    let actions = catalogue().into_iter().map(Entry::Action);
-    let queries = queries().iter().map(|query| Entry::Query(*query));
-    let entries: Arc<[Entry]> =
-        actions.chain(queries).chain(OwnCommand::ALL.iter().copied().map(Entry::Own)).collect();
-    let actions = entries.iter().filter(|entry| matches!(entry, Entry::Action(_)));
-    let tree = root("petrel").subcommands(entries.iter().map(Entry::command)).subcommand(
+    let actions = catalogue().into_iter().map(CommandEntry::Action);
+    let queries = queries().iter().map(|query| CommandEntry::Query(*query));
+    let entries: Arc<[CommandEntry]> =
+        actions.chain(queries).chain(OwnCommand::ALL.iter().copied().map(CommandEntry::Own)).collect();
+    let actions = entries.iter().filter(|entry| matches!(entry, CommandEntry::Action(_)));
+    let tree = root("petrel").subcommands(entries.iter().map(CommandEntry::command)).subcommand(
         root(BREAK_GLASS)
             .about("Skip the usual approvals in an emergency; needs a reason, and everybody is notified")
             .after_help(
@@ -105,12 +105,12 @@ fn grammar() -> Arc<Grammar> {
 }
 
 /// Returns all commands in the order of `help`.
-pub fn entries() -> Arc<[Entry]> {
+pub fn entries() -> Arc<[CommandEntry]> {
     grammar().entries.clone()
 }
 
 /// Finds a command by its name. `break-glass` is a prefix and not a command.
-pub fn entry(name: &str) -> Option<Entry> {
+pub fn entry(name: &str) -> Option<CommandEntry> {
     entries().iter().find(|entry| entry.name() == name).copied()
 }
 
@@ -128,8 +128,8 @@ pub fn tree() -> Arc<clap::Command> {
 pub fn joined(first: &str, second: &str) -> Option<&'static str> {
     let entries = entries();
     let is_command = entries.iter().any(|entry| entry.name() == first);
-    let entries = entries.iter().filter(|entry| !is_command || matches!(entry, Entry::Own(_)));
-    let mut names = entries.map(Entry::name);
+    let entries = entries.iter().filter(|entry| !is_command || matches!(entry, CommandEntry::Own(_)));
+    let mut names = entries.map(CommandEntry::name);
     names.find(|name| name.strip_prefix(first).and_then(|rest| rest.strip_prefix('-')) == Some(second))
 }
 

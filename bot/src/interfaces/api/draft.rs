@@ -9,7 +9,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use heal::incident::Incident;
-use heal::rules::{Change, draft};
+use heal::rules::{ManualRequest, draft};
 use jiff::Timestamp;
 use ledger::{EntryFilter, IncidentId, LedgerError, Request, RequestFilter, RequestState};
 
@@ -50,7 +50,7 @@ async fn changes(
     who: &Who,
     incident: &Incident,
     now: Timestamp,
-) -> Result<Vec<Change>, LedgerError> {
+) -> Result<Vec<ManualRequest>, LedgerError> {
     let filter = RequestFilter {
         cluster: incident.group.cluster().map(String::from),
         before: incident.times.recovered,
@@ -71,7 +71,7 @@ async fn changes(
             _ => return None,
         };
         let (at, ask) = (request.created_at.strftime("%H:%M"), &request.ask);
-        Some(Change {
+        Some(ManualRequest {
             action: ask.action.clone(),
             parameters: ask.parameters.clone(),
             target: ask.target.clone(),

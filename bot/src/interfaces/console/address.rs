@@ -29,6 +29,10 @@ pub fn object(cluster: &str, namespace: Option<&str>, kind: &str, name: &str) ->
     fits.then(|| format!("/clusters/{}", parts.join("/")))
 }
 
+pub fn target(target: &ledger::Target) -> Option<String> {
+    object(&target.cluster, target.namespace.as_deref(), &target.kind, &target.name)
+}
+
 /// Returns the path of a Helm release's page, which shows all clusters.
 pub fn release(namespace: &str, name: &str) -> String {
     format!("/releases/{namespace}/{name}")

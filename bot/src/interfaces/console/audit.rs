@@ -20,7 +20,7 @@ const PAGE: u32 = 50;
 
 /// The filter of the page. Empty fields match all entries.
 #[derive(Debug, Default, Deserialize)]
-pub(super) struct Filter {
+pub(super) struct AuditPageQuery {
     #[serde(default)]
     person: String,
     #[serde(default)]
@@ -40,7 +40,7 @@ pub(super) struct Filter {
 pub(super) async fn list(
     State(app): State<App>,
     viewer: Viewer,
-    Query(asked): Query<Filter>,
+    Query(asked): Query<AuditPageQuery>,
     headers: HeaderMap,
 ) -> Result<Markup, Problem> {
     let given = |text: &str| Some(text.trim().to_string()).filter(|text| !text.is_empty());
@@ -65,7 +65,7 @@ pub(super) async fn list(
     let head = if app.may_read_everything(&who, now) { app.ledger.head().await? } else { None };
     let older = found.older.map(|before| {
         let before = before.to_string();
-        let Filter { person, cluster, until, actor, kind, request, .. } = &asked;
+        let AuditPageQuery { person, cluster, until, actor, kind, request, .. } = &asked;
         let place = [("person", person), ("cluster", cluster), ("until", until)];
         let what = [("actor", actor), ("kind", kind), ("request", request), ("before", &before)];
         let pairs = place.into_iter().chain(what);

@@ -6,7 +6,7 @@ use super::draw::parts::time;
 use super::problem::Problem;
 use super::viewer::Viewer;
 use crate::app::App;
-use crate::calendar::{AHEAD, MAINTENANCE, Planned};
+use crate::calendar::{AHEAD, CalendarEntry, MAINTENANCE};
 use crate::cards::visible;
 use axum::extract::State;
 use jiff::Timestamp;
@@ -17,7 +17,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Marku
     Ok(draw(&viewer, &all))
 }
 
-pub(super) fn draw(viewer: &Viewer, all: &[Planned]) -> Markup {
+pub(super) fn draw(viewer: &Viewer, all: &[CalendarEntry]) -> Markup {
     page(
         "Calendar",
         Here::Calendar,
@@ -34,7 +34,7 @@ pub(super) fn draw(viewer: &Viewer, all: &[Planned]) -> Markup {
     )
 }
 
-fn line(one: &Planned) -> Markup {
+fn line(one: &CalendarEntry) -> Markup {
     let text = visible::line(&one.text);
     html! {
         li {
@@ -57,7 +57,7 @@ fn line(one: &Planned) -> Markup {
 }
 
 /// Returns the URL of the filled form that ends a maintenance.
-fn end(one: &Planned) -> String {
+fn end(one: &CalendarEntry) -> String {
     let cluster = one.clusters.first().map(String::as_str).unwrap_or_default();
     let namespace = one.namespace.as_deref().unwrap_or_default();
     let query = address::query([("end", "on"), ("cluster", cluster), ("namespace", namespace)]);

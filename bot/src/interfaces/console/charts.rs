@@ -33,7 +33,7 @@ pub(super) struct Period {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Subject {
+pub(super) struct ChartQuery {
     cluster: String,
     /// The namespace. Empty for a chart of the whole cluster.
     #[serde(default)]
@@ -52,7 +52,7 @@ pub(super) async fn file(
     State(app): State<App>,
     viewer: Viewer,
     Path(file): Path<String>,
-    Query(subject): Query<Subject>,
+    Query(subject): Query<ChartQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let (zone, now) = (zone::of(&headers), Timestamp::now());
@@ -67,7 +67,7 @@ pub(super) async fn file(
 async fn usage(
     app: &App,
     viewer: &Viewer,
-    subject: Subject,
+    subject: ChartQuery,
     zone: TimeZone,
     now: Timestamp,
 ) -> Result<String, String> {
@@ -96,7 +96,7 @@ async fn usage(
     draw(move || sketch.adaptive_svg()).await
 }
 
-async fn read(cluster: &Cluster, subject: &Subject, now: Timestamp) -> Result<Vec<(i64, f64)>, String> {
+async fn read(cluster: &Cluster, subject: &ChartQuery, now: Timestamp) -> Result<Vec<(i64, f64)>, String> {
     const HOUR: u64 = 3600;
     let hours = match subject.range.as_str() {
         "1h" => 1,
@@ -129,7 +129,7 @@ async fn read(cluster: &Cluster, subject: &Subject, now: Timestamp) -> Result<Ve
 async fn forecast(
     app: &App,
     viewer: &Viewer,
-    subject: Subject,
+    subject: ChartQuery,
     zone: TimeZone,
     now: Timestamp,
 ) -> Result<String, String> {

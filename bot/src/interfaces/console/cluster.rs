@@ -4,7 +4,7 @@
 use super::charts::Period;
 use super::draw;
 use super::draw::layout::{Here, page};
-use super::draw::object::{Measured, buttons, charts, events as events_of};
+use super::draw::object::{MeasuredObject, buttons, charts, events as events_of};
 use super::draw::place::{namespaces, notes, others, workloads};
 use super::draw::timeline::Happened;
 use super::home::runs_out;
@@ -14,7 +14,7 @@ use super::query::ask;
 use super::rooms::rooms;
 use super::viewer::Viewer;
 use super::{address, clusters};
-use crate::{app::App, timeline::Subject};
+use crate::{app::App, timeline::TimelineSubject};
 use actions::cluster::{Cluster, is_dns_label};
 use actions::objects::WORKLOADS;
 use actions::policy::Who;
@@ -55,7 +55,7 @@ pub(super) async fn one(
 ) -> Result<Markup, Problem> {
     let (who, now) = (viewer.who(), Timestamp::now());
     let cluster = known(&app, &who, &name, now).ok_or(NO_SUCH)?;
-    let subject = Subject { cluster: name.clone(), namespace: None, object: None };
+    let subject = TimelineSubject { cluster: name.clone(), namespace: None, object: None };
     let events = ["events", "--since", "1h", "-A", "-c", &name];
     let (health, found, happened, capacity, events) = futures::join!(
         clusters::health(&app, cluster.clone()),
@@ -91,7 +91,7 @@ pub(super) async fn one(
                 (others(&rest))
             }
             @if cluster.prometheus().is_ok() {
-                (charts(&Measured { cluster: &name, namespace: "", target: String::new() }, period.range.as_deref()))
+                (charts(&MeasuredObject { cluster: &name, namespace: "", target: String::new() }, period.range.as_deref()))
             }
         },
     ))
@@ -105,7 +105,7 @@ pub(super) async fn namespace(
 ) -> Result<Markup, Problem> {
     let (who, now) = (viewer.who(), Timestamp::now());
     let cluster = known(&app, &who, &name, now).filter(|_| is_dns_label(&namespace)).ok_or(NO_SUCH)?;
-    let subject = Subject { cluster: name.clone(), namespace: Some(namespace.clone()), object: None };
+    let subject = TimelineSubject { cluster: name.clone(), namespace: Some(namespace.clone()), object: None };
     let events = ["events", "--since", "1h", "-n", &namespace, "-c", &name];
     let (found, happened, events) = futures::join!(
         readable(&app, &who, &name, Some(&namespace), now),
@@ -135,7 +135,7 @@ pub(super) async fn namespace(
                 (events_of(&events))
                 (others(&rest))
             }
-            @if cluster.prometheus().is_ok() { (charts(&Measured::of(&target), period.range.as_deref())) }
+            @if cluster.prometheus().is_ok() { (charts(&MeasuredObject::of(&target), period.range.as_deref())) }
         },
     ))
 }
@@ -176,7 +176,7 @@ fn split(objects: Vec<KnownObject>) -> (Vec<KnownObject>, Vec<KnownObject>) {
 pub(super) async fn happened(
     app: &App,
     who: &Who,
-    subject: &Subject,
+    subject: &TimelineSubject,
     now: Timestamp,
 ) -> Result<Happened, LedgerError> {
     let (mut incidents, awaiting, moments) = futures::try_join!(

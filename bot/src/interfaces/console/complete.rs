@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 #[derive(Deserialize)]
-pub(super) struct Typed {
+pub(super) struct CompletionQuery {
     room: String,
     /// The text before the cursor.
     text: String,
@@ -31,7 +31,7 @@ pub(super) struct Choice {
 pub(super) async fn words(
     State(app): State<App>,
     viewer: Viewer,
-    Query(typed): Query<Typed>,
+    Query(typed): Query<CompletionQuery>,
 ) -> Result<Json<Vec<Choice>>, Problem> {
     let place = rooms::place(&app, &viewer, &typed.room)?;
     let (who, now) = (viewer.who(), Timestamp::now());

@@ -275,7 +275,7 @@
       leave = done;
       open();
     });
-    const attend = () => {
+    const updateConnection = () => {
       leave?.();
       leave = null;
       if (!document.hidden) return open();
@@ -284,8 +284,8 @@
       waits = true;
       navigator.locks.request("petrel-notifications", wait);
     };
-    document.addEventListener("visibilitychange", attend);
-    attend();
+    document.addEventListener("visibilitychange", updateConnection);
+    updateConnection();
   }
 
   // --- Search.

@@ -1,6 +1,6 @@
 //! The home page: open incidents, requests that need approval, recent changes, and the clusters.
 
-use super::draw::home::{Home, RunsOutIn};
+use super::draw::home::{HomePage, RunsOutIn};
 use super::problem::Problem;
 use super::viewer::Viewer;
 use crate::app::App;
@@ -49,7 +49,7 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
     let mut capacity = capacity.concat();
     capacity.sort_by(|a, b| a.what.days.total_cmp(&b.what.days));
     capacity.truncate(ROWS as usize);
-    Ok(Home {
+    Ok(HomePage {
         viewer: &viewer,
         incidents: &incidents,
         waiting: &waiting.rows,

@@ -29,7 +29,7 @@ const SEARCHED: u32 = 2_000;
 const DAYS: i64 = 30;
 
 #[derive(Debug, Default, Deserialize)]
-pub(super) struct Filter {
+pub(super) struct IncidentsPageQuery {
     /// With the value `all`, the list includes incidents that have ended.
     #[serde(default)]
     show: String,
@@ -43,7 +43,7 @@ pub(super) struct Filter {
     until: String,
 }
 
-impl Filter {
+impl IncidentsPageQuery {
     fn fits(&self, incident: &Incident, until: Option<Timestamp>) -> bool {
         let fits = |wanted: &str, value: Option<&str>| wanted.is_empty() || value == Some(wanted);
         fits(&self.cluster, incident.group.cluster())
@@ -56,7 +56,7 @@ impl Filter {
 pub(super) async fn list(
     State(app): State<App>,
     viewer: Viewer,
-    Query(asked): Query<Filter>,
+    Query(asked): Query<IncidentsPageQuery>,
     headers: HeaderMap,
 ) -> Result<Markup, Problem> {
     let all = asked.show == "all";
@@ -109,7 +109,7 @@ pub(super) async fn list(
     ))
 }
 
-fn filter(app: &App, viewer: &Viewer, asked: &Filter) -> Markup {
+fn filter(app: &App, viewer: &Viewer, asked: &IncidentsPageQuery) -> Markup {
     let same = |names: Vec<String>| names.into_iter().map(|name| (name.clone(), name)).collect();
     let people = app.policy.current().people().into_iter().map(|(person, ..)| person.0).collect();
     html! {
@@ -165,7 +165,7 @@ pub(super) async fn one(
 
 /// The data of an incident's page.
 #[derive(PartialEq)]
-pub(super) struct Shown {
+pub(super) struct IncidentData {
     card: Card,
     incident: Incident,
     alerts: Vec<(Alert, Event)>,
@@ -181,7 +181,7 @@ pub(super) async fn read(
     viewer: &Viewer,
     id: IncidentId,
     now: Timestamp,
-) -> Result<Option<Shown>, LedgerError> {
+) -> Result<Option<IncidentData>, LedgerError> {
     let who = viewer.who();
     let Some((incident, _)) = app.incident_for(&who, id, now).await? else { return Ok(None) };
     let card = cards::incident::incident(app, id, false, now).await?;
@@ -200,12 +200,12 @@ pub(super) async fn read(
     };
     let mut answers = answers.filter_map(|answer| serde_json::from_value(answer).ok()).filter(is_for_reader);
     let answer = answers.find_map(|answer| app.card_for(&who, answer, now));
-    Ok(Some(Shown { card, incident, alerts, asked, answer }))
+    Ok(Some(IncidentData { card, incident, alerts, asked, answer }))
 }
 
 /// Draws the part of the page that live updates replace.
-pub(super) fn live(app: &App, viewer: &Viewer, shown: &Shown) -> Markup {
-    let Shown { card: drawn, incident, alerts, asked, answer } = shown;
+pub(super) fn live(app: &App, viewer: &Viewer, shown: &IncidentData) -> Markup {
+    let IncidentData { card: drawn, incident, alerts, asked, answer } = shown;
     let (drawn, room) = card_with_room(app, viewer, drawn.clone(), None);
     let clicks = Clicks { csrf: viewer.csrf.clone(), room, from: "incident" };
     html! {

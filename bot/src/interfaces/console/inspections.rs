@@ -15,7 +15,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 #[derive(Deserialize)]
-pub(super) struct Asked {
+pub(super) struct ReportQuery {
     #[serde(default, rename = "as")]
     format: Option<Format>,
 }
@@ -49,7 +49,7 @@ pub(super) async fn one(
     State(app): State<App>,
     viewer: Viewer,
     Path(name): Path<String>,
-    Query(Asked { format }): Query<Asked>,
+    Query(ReportQuery { format }): Query<ReportQuery>,
 ) -> Result<Response, Problem> {
     let (who, now) = (viewer.who(), Timestamp::now());
     known(&app, &who, &name, now).ok_or(Problem::NotFound("This cluster does not exist."))?;

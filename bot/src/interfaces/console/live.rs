@@ -91,7 +91,7 @@ impl Drop for Seat {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Subject {
+pub(super) struct StreamQuery {
     room: Option<String>,
     request: Option<RequestId>,
     incident: Option<IncidentId>,
@@ -106,20 +106,20 @@ pub(super) async fn events(
     Extension(streams): Extension<Arc<Streams>>,
     viewer: Viewer,
     headers: HeaderMap,
-    Query(subject): Query<Subject>,
+    Query(subject): Query<StreamQuery>,
 ) -> Result<Response, Problem> {
     let (who, now) = (viewer.who(), Timestamp::now());
     let watched = match (&subject.room, subject.request, subject.incident) {
-        (Some(room), None, None) => Watched::Room(rooms::place(&app, &viewer, room)?),
+        (Some(room), None, None) => OpenPage::Room(rooms::place(&app, &viewer, room)?),
         (None, Some(request), None) => {
             app.view_for(&who, request, now).await?.ok_or(requests::NO_SUCH)?;
-            Watched::Request(request)
+            OpenPage::Request(request)
         }
         (None, None, Some(incident)) => {
             app.incident_for(&who, incident, now).await?.ok_or(incidents::NO_SUCH)?;
-            Watched::Incident(incident)
+            OpenPage::Incident(incident)
         }
-        (None, None, None) => Watched::Menu,
+        (None, None, None) => OpenPage::Menu,
         _ => {
             return Err(Problem::Bad(
                 "The address can have only one of ?room=, ?request= and ?incident=".into(),
@@ -148,7 +148,7 @@ pub(super) async fn events(
     Ok((headers, stream).into_response())
 }
 
-enum Watched {
+enum OpenPage {
     Room(Place),
     Request(RequestId),
     Incident(IncidentId),
@@ -158,10 +158,10 @@ enum Watched {
 struct Feed {
     app: App,
     viewer: Viewer,
-    watched: Watched,
+    watched: OpenPage,
     seen: Timestamp,
     /// The current data of the incident's page.
-    shown: Option<incidents::Shown>,
+    shown: Option<incidents::IncidentData>,
     wakes: broadcast::Receiver<Wake>,
     out: mpsc::Sender<Result<Event, Infallible>>,
 }
@@ -209,7 +209,7 @@ impl Feed {
             let Some(viewer) = self.viewer.renewed(&self.app).await? else { return Ok(()) };
             self.viewer = viewer;
             // Stop if the person is no longer a member of the room's groups.
-            if let Watched::Room(place) = &self.watched
+            if let OpenPage::Room(place) = &self.watched
                 && rooms::place(&self.app, &self.viewer, place.room()).is_err()
             {
                 return Ok(());
@@ -241,13 +241,13 @@ impl Feed {
             match (wake, &self.watched) {
                 (Err(RecvError::Closed), _) => return None,
                 (Err(RecvError::Lagged(_)) | Ok(Wake::Lost), _) => return Some(Changed::Anything),
-                (Ok(Wake::Room { place, message }), Watched::Room(mine)) if place == *mine => {
+                (Ok(Wake::Room { place, message }), OpenPage::Room(mine)) if place == *mine => {
                     ids.insert(message);
                 }
-                (Ok(Wake::Request(changed)), Watched::Request(mine)) if changed == *mine => {
+                (Ok(Wake::Request(changed)), OpenPage::Request(mine)) if changed == *mine => {
                     return Some(Changed::Request);
                 }
-                (Ok(Wake::Event | Wake::Card), Watched::Incident(_)) => return Some(Changed::Incident),
+                (Ok(Wake::Event | Wake::Card), OpenPage::Incident(_)) => return Some(Changed::Incident),
                 (Ok(_), _) => {}
             }
             wake = match self.wakes.try_recv() {
@@ -261,10 +261,10 @@ impl Feed {
 
     async fn catch_up(&mut self) -> Result<Browser, LedgerError> {
         match &self.watched {
-            Watched::Request(_) => self.request().await,
-            Watched::Incident(_) => self.incident().await,
-            Watched::Menu => Ok(Browser::Connected),
-            Watched::Room(place) => {
+            OpenPage::Request(_) => self.request().await,
+            OpenPage::Incident(_) => self.incident().await,
+            OpenPage::Menu => Ok(Browser::Connected),
+            OpenPage::Room(place) => {
                 let since = self.seen.saturating_sub(LOOK_BACK).unwrap_or(self.seen);
                 let missed = self.app.ledger.room_changed(place, &self.viewer.actor, since, CATCH_UP).await?;
                 self.messages(missed).await
@@ -290,7 +290,7 @@ impl Feed {
             newest = newest.max(Some(id));
         }
         // Mark the messages as read. A hidden page closes its stream, so an open one is visible.
-        if let (Some(newest), Watched::Room(place)) = (newest, &self.watched) {
+        if let (Some(newest), OpenPage::Room(place)) = (newest, &self.watched) {
             self.app.ledger.read_up_to(place, &actor, newest).await?;
         }
         Ok(Browser::Connected)
@@ -305,7 +305,7 @@ impl Feed {
     }
 
     async fn request(&mut self) -> Result<Browser, LedgerError> {
-        let Watched::Request(id) = self.watched else { return Ok(Browser::Connected) };
+        let OpenPage::Request(id) = self.watched else { return Ok(Browser::Connected) };
         let Some(html) = requests::live(&self.app, &self.viewer, id, None).await? else {
             return Ok(Browser::Connected);
         };
@@ -313,7 +313,7 @@ impl Feed {
     }
 
     async fn incident(&mut self) -> Result<Browser, LedgerError> {
-        let Watched::Incident(id) = self.watched else { return Ok(Browser::Connected) };
+        let OpenPage::Incident(id) = self.watched else { return Ok(Browser::Connected) };
         let now = Timestamp::now();
         let shown = incidents::read(&self.app, &self.viewer, id, now).await?;
         let Some(fresh) = shown.filter(|fresh| self.shown.as_ref() != Some(fresh)) else {

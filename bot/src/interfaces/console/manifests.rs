@@ -15,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The text of a manifest, split at the cursor.
 #[derive(Deserialize)]
-pub(super) struct Written {
+pub(super) struct EditorText {
     room: String,
     /// The name of the cluster. Empty for the default cluster of the room.
     cluster: String,
@@ -26,7 +26,7 @@ pub(super) struct Written {
 /// Returns completions at the cursor, and the mistakes in the manifest.
 pub(super) async fn help(
     State(app): State<App>,
-    Signed(viewer, Written { room, cluster, before, after }): Signed<Written>,
+    Signed(viewer, EditorText { room, cluster, before, after }): Signed<EditorText>,
 ) -> Result<Json<Value>, Problem> {
     let (who, now) = (viewer.who(), Timestamp::now());
     let place = rooms::place(&app, &viewer, &room)?;

@@ -9,7 +9,7 @@ use super::links::{MEASURED, links};
 use super::problem::Problem;
 use super::query::ask;
 use super::viewer::Viewer;
-use crate::{app::App, timeline::Subject};
+use crate::{app::App, timeline::TimelineSubject};
 use actions::cluster::{by_word, is_dns_label, is_dns_subdomain};
 use axum::extract::{Path, Query, State};
 use jiff::Timestamp;
@@ -40,7 +40,7 @@ pub(super) async fn page(
     let words = |command| [vec![command, typed.as_str()], place.clone()].concat();
     // Ask for a period, because Petrel's own history answers such a query immediately.
     let (describe, events) = (words("describe"), [words("events"), vec!["--since", "1h"]].concat());
-    let subject = Subject::of(&target);
+    let subject = TimelineSubject::of(&target);
     let (state, events, happened) = futures::join!(
         ask(&app, &who, &describe, now),
         ask(&app, &who, &events, now),

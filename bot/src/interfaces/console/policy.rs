@@ -15,7 +15,7 @@ use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
 #[derive(Default, Deserialize)]
-pub(super) struct Asked {
+pub(super) struct ExplainForm {
     /// The identity of the person who would type the command.
     #[serde(default, rename = "as")]
     actor: String,
@@ -26,7 +26,7 @@ pub(super) struct Asked {
 pub(super) async fn page_of(
     State(app): State<App>,
     viewer: Viewer,
-    Query(asked): Query<Asked>,
+    Query(asked): Query<ExplainForm>,
 ) -> Result<Markup, Problem> {
     let (who, now) = (viewer.who(), Timestamp::now());
     // Restrict this page, because the file names clusters, and a plan shows what another person may
@@ -91,14 +91,14 @@ pub(super) async fn page_of(
     ))
 }
 
-fn chosen<'a>(asked: &'a Asked, viewer: &'a Viewer) -> &'a str {
+fn chosen<'a>(asked: &'a ExplainForm, viewer: &'a Viewer) -> &'a str {
     if asked.actor.is_empty() { viewer.actor.as_str() } else { &asked.actor }
 }
 
 async fn answer(
     app: &App,
     viewer: &Viewer,
-    asked: &Asked,
+    asked: &ExplainForm,
     may_read: bool,
     now: Timestamp,
 ) -> Result<Option<Explained>, Problem> {

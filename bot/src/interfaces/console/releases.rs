@@ -5,7 +5,7 @@ use super::problem::Problem;
 use super::rooms::offers;
 use super::viewer::Viewer;
 use crate::app::App;
-use crate::releases::{Asked, access, find};
+use crate::releases::{ReleaseFilter, access, find};
 use actions::cluster::{is_dns_label, is_dns_subdomain};
 use actions::helm::Revision;
 use actions::identity;
@@ -79,7 +79,8 @@ pub(super) async fn one(
     if !is_dns_label(&namespace) || !is_dns_subdomain(&name) {
         return Err(NO_SUCH);
     }
-    let asked = Asked { cluster: None, namespace: Some(&namespace), name: Some(&name), within: PATIENCE };
+    let asked =
+        ReleaseFilter { cluster: None, namespace: Some(&namespace), name: Some(&name), within: PATIENCE };
     let mut releases = find(&app, &viewer.who(), &asked, Timestamp::now()).await.map_err(|_| NO_SUCH)?;
     if releases.found.is_empty() && releases.troubles.is_empty() {
         return Err(NO_SUCH);

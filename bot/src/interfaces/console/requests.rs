@@ -25,7 +25,7 @@ const ENTRIES: u32 = 200;
 
 /// The filter of the list. Empty fields match all requests.
 #[derive(Debug, Default, Deserialize)]
-pub(super) struct Filter {
+pub(super) struct RequestsPageQuery {
     #[serde(default)]
     state: String,
     #[serde(default)]
@@ -42,9 +42,9 @@ pub(super) struct Filter {
     before: Option<i64>,
 }
 
-impl Filter {
+impl RequestsPageQuery {
     fn is_empty(&self) -> bool {
-        let Filter { state, cluster, person, action, text, until, before } = self;
+        let RequestsPageQuery { state, cluster, person, action, text, until, before } = self;
         [state, cluster, person, action, text, until].iter().all(|text| text.is_empty()) && before.is_none()
     }
 
@@ -75,7 +75,7 @@ impl Filter {
     /// microseconds.
     fn older(&self, before: i64) -> String {
         let before = before.to_string();
-        let Filter { state, cluster, person, action, text, until, .. } = self;
+        let RequestsPageQuery { state, cluster, person, action, text, until, .. } = self;
         let pairs = [
             ("state", state),
             ("cluster", cluster),
@@ -98,7 +98,7 @@ pub(super) fn end_of_day(date: &str, zone: TimeZone) -> Option<Timestamp> {
 pub(super) async fn list(
     State(app): State<App>,
     viewer: Viewer,
-    Query(asked): Query<Filter>,
+    Query(asked): Query<RequestsPageQuery>,
     headers: HeaderMap,
 ) -> Result<Markup, Problem> {
     let filter_by = asked.filter(zone::of(&headers));
@@ -140,7 +140,7 @@ pub(super) fn choice(label: &str, name: &str, now: &str, choices: Vec<(String, S
     }
 }
 
-fn filter(app: &App, viewer: &Viewer, asked: &Filter) -> Markup {
+fn filter(app: &App, viewer: &Viewer, asked: &RequestsPageQuery) -> Markup {
     let same = |names: Vec<String>| names.into_iter().map(|name| (name.clone(), name)).collect();
     let mut states = vec![("open".to_string(), "Open".to_string())];
     states
@@ -228,13 +228,17 @@ mod tests {
 
     #[test]
     fn open_requests_are_those_that_have_not_ended() {
-        let asked = Filter { state: "open".into(), ..Filter::default() };
+        let asked = RequestsPageQuery { state: "open".into(), ..RequestsPageQuery::default() };
         assert_eq!(asked.states().len(), 4);
         assert_eq!(
-            Filter { state: "rolled_back".into(), ..Filter::default() }.states(),
+            RequestsPageQuery { state: "rolled_back".into(), ..RequestsPageQuery::default() }.states(),
             [RequestState::RolledBack]
         );
-        assert!(Filter { state: "nonsense".into(), ..Filter::default() }.states().is_empty());
+        assert!(
+            RequestsPageQuery { state: "nonsense".into(), ..RequestsPageQuery::default() }
+                .states()
+                .is_empty()
+        );
     }
 
     #[test]
@@ -246,7 +250,11 @@ mod tests {
 
     #[test]
     fn the_next_page_has_the_same_filter() {
-        let asked = Filter { text: "50 % & more".into(), cluster: "prod-eu".into(), ..Filter::default() };
+        let asked = RequestsPageQuery {
+            text: "50 % & more".into(),
+            cluster: "prod-eu".into(),
+            ..RequestsPageQuery::default()
+        };
         let older = asked.older(7);
         assert_eq!(older, "/requests?cluster=prod-eu&text=50+%25+%26+more&before=7");
     }

@@ -3,7 +3,7 @@
 use super::draw::card::{BUTTONS, Clicks, notice};
 use super::draw::message;
 use super::draw::message::Reader;
-use super::draw::room::Room;
+use super::draw::room::RoomPage;
 use super::form::Signed;
 use super::problem::Problem;
 use super::readable::message_for;
@@ -102,7 +102,7 @@ async fn draw_room(
             && app.clusters.get(name).is_ok_and(|cluster| !cluster.is_production())
     };
     let clicks = Clicks { csrf: viewer.csrf.clone(), room: room.to_string(), from: "room" };
-    Ok(Room {
+    Ok(RoomPage {
         viewer,
         room,
         cluster: default.filter(|name| clusters.contains(name)).map(String::as_str),

@@ -21,25 +21,25 @@ const MOST: usize = 6;
 const SEARCHED: u32 = 200;
 
 #[derive(Deserialize)]
-pub(super) struct Asked {
+pub(super) struct SearchQuery {
     #[serde(default)]
     q: String,
 }
 
-struct Found {
+struct SearchResult {
     link: String,
     title: String,
     about: String,
 }
 
-fn found(link: impl Into<String>, title: impl Into<String>, about: impl Into<String>) -> Found {
-    Found { link: link.into(), title: title.into(), about: about.into() }
+fn found(link: impl Into<String>, title: impl Into<String>, about: impl Into<String>) -> SearchResult {
+    SearchResult { link: link.into(), title: title.into(), about: about.into() }
 }
 
 /// The search words. A result must contain all of them.
-struct Words(Vec<String>);
+struct SearchWords(Vec<String>);
 
-impl Words {
+impl SearchWords {
     fn fit(&self, text: &str) -> bool {
         let text = text.to_lowercase();
         self.0.iter().all(|word| text.contains(word))
@@ -49,10 +49,10 @@ impl Words {
 pub(super) async fn page_of(
     State(app): State<App>,
     viewer: Viewer,
-    Query(asked): Query<Asked>,
+    Query(asked): Query<SearchQuery>,
 ) -> Result<Markup, Problem> {
     let (who, now) = (viewer.who(), Timestamp::now());
-    let words = Words(asked.q.split_whitespace().map(str::to_lowercase).collect());
+    let words = SearchWords(asked.q.split_whitespace().map(str::to_lowercase).collect());
     let rooms = rooms(&app, &viewer).map(|room| (address::room(room.name()), format!("#{}", room.name())));
     let entries = pages().map(|(path, name)| (path.to_string(), name.to_string())).chain(rooms);
     let entries = entries.filter(|(_, name)| words.fit(name)).map(|(path, name)| found(path, name, ""));
@@ -95,7 +95,7 @@ pub(super) async fn page_of(
 }
 
 /// Finds a request or an incident by its short id.
-async fn by_id(app: &App, who: &Who, typed: &str, now: Timestamp) -> Result<Vec<Found>, LedgerError> {
+async fn by_id(app: &App, who: &Who, typed: &str, now: Timestamp) -> Result<Vec<SearchResult>, LedgerError> {
     let short = typed.trim();
     if short.len() != 8 || !short.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Ok(Vec::new());
@@ -118,9 +118,9 @@ async fn objects(
     app: &App,
     who: &Who,
     text: &str,
-    words: &Words,
+    words: &SearchWords,
     now: Timestamp,
-) -> Result<Vec<Found>, LedgerError> {
+) -> Result<Vec<SearchResult>, LedgerError> {
     let clusters = app.clusters_for(who, now).0.into_iter().filter(|name| words.fit(name));
     let clusters = clusters.map(|name| found(address::cluster(&name), name, "Cluster"));
     let objects = app.objects_for(who, find::filter_of(text, MOST as u32), now).await?;
@@ -135,7 +135,12 @@ async fn objects(
     Ok(clusters.chain(objects).collect())
 }
 
-async fn incidents(app: &App, who: &Who, words: &Words, now: Timestamp) -> Result<Vec<Found>, LedgerError> {
+async fn incidents(
+    app: &App,
+    who: &Who,
+    words: &SearchWords,
+    now: Timestamp,
+) -> Result<Vec<SearchResult>, LedgerError> {
     let all = app.incidents_for(who, false, SEARCHED, now).await?;
     let all = all.into_iter().map(|(incident, _)| {
         let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
@@ -145,7 +150,12 @@ async fn incidents(app: &App, who: &Who, words: &Words, now: Timestamp) -> Resul
     Ok(all.filter(|one| words.fit(&format!("{} {}", one.title, one.about))).take(MOST).collect())
 }
 
-async fn requests(app: &App, who: &Who, text: &str, now: Timestamp) -> Result<Vec<Found>, LedgerError> {
+async fn requests(
+    app: &App,
+    who: &Who,
+    text: &str,
+    now: Timestamp,
+) -> Result<Vec<SearchResult>, LedgerError> {
     let filter = RequestFilter { text: Some(text.into()), limit: MOST as u32, ..RequestFilter::default() };
     let all = app.requests_for(who, filter, now).await?.rows.into_iter();
     Ok(all
@@ -153,7 +163,7 @@ async fn requests(app: &App, who: &Who, text: &str, now: Timestamp) -> Result<Ve
         .collect())
 }
 
-fn commands(words: &Words) -> Vec<Found> {
+fn commands(words: &SearchWords) -> Vec<SearchResult> {
     let all =
         grammar::described().into_iter().filter(|one| words.fit(&format!("{} {}", one.name, one.about)));
     all.map(|one| {

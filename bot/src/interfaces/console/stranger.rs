@@ -12,13 +12,13 @@ use jiff::Timestamp;
 use serde::Deserialize;
 
 #[derive(Deserialize)]
-pub(super) struct Typed {
+pub(super) struct LinkCodeForm {
     code: String,
 }
 
 pub(super) async fn link(
     State(app): State<App>,
-    Signed(holder, typed): Signed<Typed, Holder>,
+    Signed(holder, typed): Signed<LinkCodeForm, Holder>,
 ) -> Result<Response, Problem> {
     if app.gate.who(&holder.actor).await?.is_some() {
         return Ok(Redirect::to("/").into_response());

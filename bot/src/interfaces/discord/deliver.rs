@@ -102,7 +102,7 @@ impl Discord {
             Some(Reply { target: ReplyTarget::decode(&reply.to)?, is_fresh })
         });
         let sending = Sending { delivery, channel: channel.into(), message, reply };
-        if delivery.key.as_deref().is_some_and(|key| key.ends_with(":wait")) {
+        if delivery.is_progress() {
             return self.show_progress(&sending).await;
         }
         if delivery.only_for.is_some() && (guild != DIRECT || is_to_person(delivery)) {
@@ -400,7 +400,7 @@ mod tests {
     use super::*;
     use crate::cards::Tone;
     use crate::commands::grammar::send_instead;
-    use crate::interfaces::platform::Kind;
+    use crate::interfaces::platform::FailureKind;
     use ledger::CardId;
 
     fn delivery(place: &str) -> Delivery {
@@ -465,9 +465,9 @@ mod tests {
         };
         for failed in [refused(401, 0), Failed::Token(FIRST_DELAY)] {
             let undelivered = undelivered(&failed, 0);
-            assert_eq!((undelivered.kind, undelivered.after), (Kind::Later, Some(FIRST_DELAY)));
+            assert_eq!((undelivered.kind, undelivered.after), (FailureKind::Later, Some(FIRST_DELAY)));
         }
-        assert_eq!(undelivered(&refused(403, FOREIGN_MESSAGE), 0).kind, Kind::Gone);
+        assert_eq!(undelivered(&refused(403, FOREIGN_MESSAGE), 0).kind, FailureKind::Gone);
     }
 
     #[test]

@@ -107,7 +107,7 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
     let mut left = room - FOOTER - length(&title) - author.as_deref().map_or(0, length);
     left -= fields.iter().map(|(name, value)| length(name) + length(value)).sum::<usize>();
 
-    let mut description = Parts { left: left.min(DESCRIPTION), parts: Vec::new() };
+    let mut description = EmbedParts { left: left.min(DESCRIPTION), parts: Vec::new() };
     if let Some(status) = status {
         description.add(|_| status);
     }
@@ -157,13 +157,13 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
 }
 
 /// The parts of an embed's description, each on separate lines.
-struct Parts {
+struct EmbedParts {
     /// The remaining space in characters.
     left: usize,
     parts: Vec<String>,
 }
 
-impl Parts {
+impl EmbedParts {
     /// Minimum remaining space for a further part.
     const LEAST: usize = 60;
 
@@ -200,7 +200,7 @@ fn fields(given: &[(String, String)], cut: &mut bool) -> Vec<(String, String)> {
         // Discord rejects empty names and values.
         let name = not_empty(line(name, FIELD_NAME.min(left / 2)));
         let value = not_empty(markdown(value, FIELD_VALUE.min(left.saturating_sub(length(&name)))));
-        if fields.len() == FIELDS || left < Parts::LEAST {
+        if fields.len() == FIELDS || left < EmbedParts::LEAST {
             *cut = true;
             break;
         }

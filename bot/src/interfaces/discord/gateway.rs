@@ -5,7 +5,7 @@
 //! new sessions instead of resuming. Both would lose events.
 
 use super::client::Discord;
-use super::session::{Ended, Next, Session};
+use super::session::{Ended, Reconnect, Session};
 use futures::{SinkExt, StreamExt};
 use reqwest::Url;
 use secrecy::ExposeSecret;
@@ -79,8 +79,8 @@ pub async fn listen(
             "the connection to Discord's gateway ended"
         );
         match next {
-            Next::Stop(advice) => return Some(advice),
-            Next::Again(wait) => {
+            Reconnect::Stop(advice) => return Some(advice),
+            Reconnect::Again(wait) => {
                 tokio::select! {
                     () = &mut stop => return None,
                     () = tokio::time::sleep(wait) => {}

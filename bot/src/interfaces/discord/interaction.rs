@@ -69,7 +69,7 @@ pub enum Used {
 /// The reason why a payload is not a valid interaction.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidInteraction {
-    #[error("not an interaction: {0}")]
+    #[error("cannot parse the Discord interaction: {0}")]
     Shape(#[from] serde_json::Error),
     /// A field is missing or has an invalid value.
     #[error("an interaction without {0}")]

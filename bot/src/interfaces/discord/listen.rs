@@ -3,7 +3,7 @@
 
 use super::client::Discord;
 use super::interaction::{self, Incoming, Sender};
-use super::message::{self, Written};
+use super::message::{self, UserMessage};
 use super::pending::Pending;
 use super::receive::{self, Received};
 use super::rest::Failed;
@@ -252,9 +252,9 @@ async fn respond(discord: &Discord, id: &str, token: &str, response: &Value) -> 
     outcome.or_else(|failed| if failed.code() == Some(ACKNOWLEDGED) { Ok(()) } else { Err(failed) })
 }
 
-async fn on_message(discord: &Discord, written: Written) {
+async fn on_message(discord: &Discord, written: UserMessage) {
     let app = &discord.app;
-    let Written { id, from, text, files } = written;
+    let UserMessage { id, from, text, files } = written;
     let event = files::event(text, files);
     let mut delay = Duration::from_millis(200);
     for _ in 0..ATTEMPTS {

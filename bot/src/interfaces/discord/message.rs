@@ -8,7 +8,7 @@ use serde_json::Value;
 use serenity::all::MessageType;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Written {
+pub struct UserMessage {
     /// The message's id, which identifies repeated events.
     pub id: String,
     pub from: Sender,
@@ -19,7 +19,7 @@ pub struct Written {
 }
 
 #[derive(Deserialize)]
-struct Message {
+struct DiscordMessage {
     id: String,
     channel_id: String,
     guild_id: Option<String>,
@@ -49,8 +49,8 @@ struct Author {
 
 /// Parses a `MESSAGE_CREATE` event. Returns `None` if its author is not a person, or if it is not
 /// addressed to the bot.
-pub fn read(value: Value, bot: &str) -> Option<Written> {
-    let message: Message = serde_json::from_value(value).ok()?;
+pub fn read(value: Value, bot: &str) -> Option<UserMessage> {
+    let message: DiscordMessage = serde_json::from_value(value).ok()?;
     let author = &message.author;
     let is_from_person = !author.bot && !author.system && message.webhook_id.is_none() && author.id != bot;
     let is_text = matches!(MessageType::from(message.kind), MessageType::Regular | MessageType::InlineReply);
@@ -72,7 +72,7 @@ pub fn read(value: Value, bot: &str) -> Option<Written> {
     };
     let from = Sender { guild: message.guild_id, channel: message.channel_id, user: message.author.id };
     let files = message.attachments.into_iter().map(|file| file.url).collect();
-    Some(Written { id: message.id, from, text: text.trim().to_string(), files })
+    Some(UserMessage { id: message.id, from, text: text.trim().to_string(), files })
 }
 
 #[cfg(test)]

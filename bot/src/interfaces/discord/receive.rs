@@ -11,7 +11,7 @@ use super::response::{self, Acknowledged, ReplyTarget};
 use super::{choices, command};
 use crate::app::App;
 use crate::cards::{Card, draw};
-use crate::commands::line::{self, Expected};
+use crate::commands::line::{self, ExpectedAudience};
 use crate::config::discord::DIRECT;
 use crate::workers::inbox::{self, Handled};
 use jiff::Timestamp;
@@ -87,9 +87,9 @@ pub async fn receive(app: &App, interaction: Interaction, now: Timestamp) -> Res
     };
     let (acknowledged, at_once) = match &event {
         ChatEvent::Line { text } => match line::expected(app, &actor, &place, text, now).await? {
-            Expected::ForRoom => (Acknowledged::Public, false),
-            Expected::PrivateNow => (Acknowledged::Private, true),
-            Expected::PrivateLater => (Acknowledged::Private, false),
+            ExpectedAudience::ForRoom => (Acknowledged::Public, false),
+            ExpectedAudience::PrivateNow => (Acknowledged::Private, true),
+            ExpectedAudience::PrivateLater => (Acknowledged::Private, false),
         },
         _ => (Acknowledged::Silent, true),
     };

@@ -19,7 +19,7 @@ const RESUME_ATTEMPTS: u32 = 3;
 /// A session with Discord's gateway, and the number of failed connections.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Session {
-    known: Option<Known>,
+    known: Option<ResumableSession>,
     seq: Option<u64>,
     /// Whether Discord has sent `READY` or `RESUMED` on the current connection.
     ready: bool,
@@ -30,7 +30,7 @@ pub struct Session {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-struct Known {
+struct ResumableSession {
     id: String,
     bot: String,
     url: Option<String>,
@@ -62,7 +62,7 @@ pub enum Ended {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Next {
+pub enum Reconnect {
     /// Petrel connects again after this delay.
     Again(Duration),
     /// Petrel does not connect again. The text tells the operator what to do.
@@ -73,11 +73,11 @@ impl Session {
     /// Restores a session that another replica or an earlier process has stored.
     pub fn stored(stored: GatewaySession) -> Session {
         let GatewaySession { session, bot, url, seq } = stored;
-        Session { known: Some(Known { id: session, bot, url }), seq, ..Session::default() }
+        Session { known: Some(ResumableSession { id: session, bot, url }), seq, ..Session::default() }
     }
 
     pub fn to_store(&self) -> Option<GatewaySession> {
-        let Known { id, bot, url } = self.known.clone()?;
+        let ResumableSession { id, bot, url } = self.known.clone()?;
         Some(GatewaySession { session: id, bot, url, seq: self.seq })
     }
 
@@ -85,7 +85,8 @@ impl Session {
     pub fn begun(&mut self, ready: &Value) {
         let text = |name: &str| ready[name].as_str().map(str::to_string);
         let bot = ready["user"]["id"].as_str().unwrap_or_default().to_string();
-        self.known = text("session_id").map(|id| Known { id, bot, url: text("resume_gateway_url") });
+        self.known =
+            text("session_id").map(|id| ResumableSession { id, bot, url: text("resume_gateway_url") });
         (self.ready, self.session_failures) = (true, 0);
     }
 
@@ -124,11 +125,11 @@ impl Session {
 
     /// Decides when to connect again after a connection has ended. `lasted` is its duration, and
     /// `chance` a random number from 0 to 1.
-    pub fn after(&mut self, ended: &Ended, lasted: Duration, chance: f64) -> Next {
+    pub fn after(&mut self, ended: &Ended, lasted: Duration, chance: f64) -> Reconnect {
         if let Ended::Closed(Some(code)) = ended
             && let Some(advice) = advice(*code)
         {
-            return Next::Stop(advice);
+            return Reconnect::Stop(advice);
         }
         let was_ready = std::mem::take(&mut self.ready);
         let lasted = was_ready && lasted > LASTING;
@@ -154,7 +155,7 @@ impl Session {
         let chance = chance.clamp(0.0, 1.0);
         let doubled = FIRST_DELAY.saturating_mul(1 << self.failures.saturating_sub(1).min(10));
         let delay = doubled.min(LONGEST_DELAY).mul_f64(0.5 + chance / 2.0);
-        Next::Again(match ended {
+        Reconnect::Again(match ended {
             Ended::NoSessionsLeft(wait) => *wait,
             // Discord's documentation requires a random delay from 1 to 5 seconds.
             Ended::Invalid { .. } => Duration::from_secs_f64(1.0 + 4.0 * chance).max(delay),
@@ -219,7 +220,7 @@ mod tests {
     fn a_dropped_connection_resumes_at_once_at_discords_address() {
         for ended in failures().into_iter().filter(|ended| !matches!(ended, Ended::Invalid { .. })) {
             let mut session = begun();
-            assert_eq!(session.after(&ended, AN_HOUR, 0.5), Next::Again(Duration::ZERO), "{ended:?}");
+            assert_eq!(session.after(&ended, AN_HOUR, 0.5), Reconnect::Again(Duration::ZERO), "{ended:?}");
             assert_eq!(session.resume_url(), Some("wss://resume.example"));
             let resume = session.resume("t").unwrap();
             assert_eq!(resume, json!({ "op": 6, "d": { "token": "t", "session_id": "s", "seq": 42 } }));
@@ -250,7 +251,7 @@ mod tests {
         let mut session = begun();
         for _ in 0..9 {
             session.resumed();
-            assert_eq!(session.after(&Ended::Reconnect, AN_HOUR, 0.5), Next::Again(Duration::ZERO));
+            assert_eq!(session.after(&Ended::Reconnect, AN_HOUR, 0.5), Reconnect::Again(Duration::ZERO));
         }
         for _ in 0..9 {
             session.resumed();
@@ -272,7 +273,7 @@ mod tests {
                 session.begun(&json!({ "session_id": "s" }));
                 begun += 1;
             }
-            let Next::Again(wait) = session.after(&Ended::Closed(None), AT_ONCE, 0.5) else { panic!() };
+            let Reconnect::Again(wait) = session.after(&Ended::Closed(None), AT_ONCE, 0.5) else { panic!() };
             day = day.saturating_sub(wait);
         }
         assert!(begun < 1_000, "{begun}");
@@ -290,7 +291,7 @@ mod tests {
     fn after_a_lost_session_a_new_one_begins_within_one_to_five_seconds() {
         for chance in [0.0, 1.0] {
             let mut session = begun();
-            let Next::Again(wait) = session.after(&Ended::Invalid { resumable: false }, AT_ONCE, chance)
+            let Reconnect::Again(wait) = session.after(&Ended::Invalid { resumable: false }, AT_ONCE, chance)
             else {
                 panic!()
             };
@@ -307,7 +308,7 @@ mod tests {
     #[test]
     fn errors_that_need_the_operator_stop_with_advice() {
         for code in [4_004, 4_010, 4_011, 4_012, 4_013, 4_014] {
-            let Next::Stop(words) = begun().after(&Ended::Closed(Some(code)), AT_ONCE, 0.5) else {
+            let Reconnect::Stop(words) = begun().after(&Ended::Closed(Some(code)), AT_ONCE, 0.5) else {
                 panic!("{code}")
             };
             assert!(words.contains(&code.to_string()) && words.contains("restart Petrel"), "{words}");
@@ -320,7 +321,8 @@ mod tests {
             let mut session = Session::default();
             let mut last = Duration::ZERO;
             for _ in 0..failures {
-                let Next::Again(wait) = session.after(&Ended::Unreachable("refused".into()), AT_ONCE, chance)
+                let Reconnect::Again(wait) =
+                    session.after(&Ended::Unreachable("refused".into()), AT_ONCE, chance)
                 else {
                     panic!()
                 };

@@ -50,7 +50,7 @@ pub struct Connections(Arc<Mutex<Table>>);
 
 struct Table {
     limits: Limits,
-    open: HashMap<u64, Entry>,
+    open: HashMap<u64, OpenConnection>,
     /// The number of connections from each network, without trusted proxies.
     by_network: HashMap<IpAddr, usize>,
     next: u64,
@@ -59,7 +59,7 @@ struct Table {
     shrunk: Option<(usize, Instant)>,
 }
 
-struct Entry {
+struct OpenConnection {
     network: IpAddr,
     is_proxied: bool,
     /// The time of the last request, or of the start if there was none.
@@ -109,7 +109,7 @@ impl Connections {
         if !is_proxied {
             *table.by_network.entry(network).or_default() += 1;
         }
-        let entry = Entry {
+        let entry = OpenConnection {
             network,
             is_proxied,
             since: now,
@@ -163,7 +163,7 @@ impl Table {
         }
     }
 
-    fn remove(&mut self, id: u64) -> Option<Entry> {
+    fn remove(&mut self, id: u64) -> Option<OpenConnection> {
         let entry = self.open.remove(&id)?;
         if !entry.is_proxied
             && let Some(count) = self.by_network.get_mut(&entry.network)
@@ -223,7 +223,7 @@ impl Connection {
         Answering(self.clone())
     }
 
-    fn update(&self, change: impl FnOnce(&mut Entry)) {
+    fn update(&self, change: impl FnOnce(&mut OpenConnection)) {
         self.of.table().open.get_mut(&self.id).map(change);
     }
 }

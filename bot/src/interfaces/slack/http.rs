@@ -2,7 +2,7 @@
 //! responses: <https://docs.slack.dev/apis/events-api> and
 //! <https://docs.slack.dev/interactivity/handling-user-interaction>.
 
-use super::receive::{Answer, Incoming, Receiver};
+use super::receive::{Acknowledgement, Incoming, Receiver};
 use super::signature::{self, SIGNATURE, TIMESTAMP};
 use actions::json;
 use axum::body::Bytes;
@@ -22,7 +22,7 @@ use std::sync::Arc;
 const BODY: usize = 1 << 20;
 
 #[derive(Clone)]
-struct Context {
+struct SlackEndpoint {
     receiver: Arc<Receiver>,
     secret: SecretString,
 }
@@ -35,10 +35,10 @@ pub fn router<S: Clone + Send + Sync + 'static>(receiver: Arc<Receiver>, secret:
         .route("/slack/commands", post(receive))
         .route("/slack/interactions", post(receive))
         .layer(DefaultBodyLimit::max(BODY))
-        .with_state(Context { receiver, secret })
+        .with_state(SlackEndpoint { receiver, secret })
 }
 
-async fn receive(State(context): State<Context>, headers: HeaderMap, body: Bytes) -> Response {
+async fn receive(State(context): State<SlackEndpoint>, headers: HeaderMap, body: Bytes) -> Response {
     // Treat a repeated header as missing.
     let header = |name: &str| {
         let mut all = headers.get_all(name).iter();
@@ -65,9 +65,11 @@ async fn receive(State(context): State<Context>, headers: HeaderMap, body: Bytes
         }
     };
     match context.receiver.receive(incoming).await {
-        Answer::Ack => StatusCode::OK.into_response(),
-        Answer::Body(body) => Json(body).into_response(),
-        Answer::SendAgain => (StatusCode::SERVICE_UNAVAILABLE, "not stored; send it again").into_response(),
+        Acknowledgement::Ack => StatusCode::OK.into_response(),
+        Acknowledgement::Body(body) => Json(body).into_response(),
+        Acknowledgement::SendAgain => {
+            (StatusCode::SERVICE_UNAVAILABLE, "not stored; send it again").into_response()
+        }
     }
 }
 

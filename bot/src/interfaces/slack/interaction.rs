@@ -102,17 +102,17 @@ struct View {
     callback_id: String,
     #[serde(default)]
     private_metadata: String,
-    state: Option<State>,
+    state: Option<ViewState>,
 }
 
 #[derive(Deserialize)]
-struct State {
+struct ViewState {
     #[serde(default)]
-    values: BTreeMap<String, BTreeMap<String, Typed>>,
+    values: BTreeMap<String, BTreeMap<String, InputValue>>,
 }
 
 #[derive(Deserialize)]
-struct Typed {
+struct InputValue {
     value: Option<String>,
 }
 

@@ -32,7 +32,7 @@ struct Authorization {
 }
 
 #[derive(Deserialize)]
-struct Message {
+struct MessageEvent {
     #[serde(rename = "type")]
     kind: String,
     subtype: Option<String>,
@@ -66,7 +66,7 @@ pub fn event(payload: Value) -> Result<Received, Unreadable> {
         _ => return Ok(Received::Ignored("not an event")),
     }
     let event_id = outer.event_id.ok_or(Unreadable::new("no event_id"))?;
-    let message: Message =
+    let message: MessageEvent =
         serde_json::from_value(outer.event.ok_or(Unreadable::new("no event"))?).map_err(Unreadable::new)?;
     let is_said = message.subtype.as_deref().is_none_or(|subtype| subtype == "file_share");
     if !is_said || message.edited.is_some() {

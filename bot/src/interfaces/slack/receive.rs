@@ -39,7 +39,7 @@ pub enum Incoming {
 
 /// Petrel's response to a payload from Slack.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum Acknowledgement {
     Ack,
     /// An acknowledgement that contains a text for the person or data for Slack.
     Body(Value),
@@ -53,7 +53,7 @@ pub struct Receiver {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stored {
+enum IsStored {
     Yes,
     No,
     Unsure,
@@ -66,7 +66,7 @@ impl Receiver {
 
     /// Handles a payload and returns the response. Returns `Ack` for an event only after storing
     /// it.
-    pub async fn receive(&self, incoming: Incoming) -> Answer {
+    pub async fn receive(&self, incoming: Incoming) -> Acknowledgement {
         let started = Instant::now();
         let kind = match &incoming {
             Incoming::Event(_) => "event",
@@ -89,29 +89,29 @@ impl Receiver {
                 tracing::debug!(slack.kind = kind, inbox.key = arrival.key, actor = %arrival.actor, ?stored,
                     duration_ms = started.elapsed().as_millis(), "received something from Slack");
                 match stored {
-                    Stored::Yes => Answer::Ack,
-                    Stored::No | Stored::Unsure if kind == "event" => Answer::SendAgain,
-                    Stored::No => self.apologise(NOT_STORED, kind, is_form, &arrival),
-                    Stored::Unsure => self.apologise(UNSURE, kind, is_form, &arrival),
+                    IsStored::Yes => Acknowledgement::Ack,
+                    IsStored::No | IsStored::Unsure if kind == "event" => Acknowledgement::SendAgain,
+                    IsStored::No => self.apologise(NOT_STORED, kind, is_form, &arrival),
+                    IsStored::Unsure => self.apologise(UNSURE, kind, is_form, &arrival),
                 }
             }
             Ok(Received::OpenForm(form)) => {
                 self.open_form(*form).await;
-                Answer::Ack
+                Acknowledgement::Ack
             }
-            Ok(Received::Challenge(challenge)) => Answer::Body(json!({ "challenge": challenge })),
+            Ok(Received::Challenge(challenge)) => Acknowledgement::Body(json!({ "challenge": challenge })),
             Ok(Received::Rejected { url, why }) => {
                 self.tell(url, why);
-                Answer::Ack
+                Acknowledgement::Ack
             }
             Ok(Received::Ignored(why)) => {
                 tracing::debug!(slack.kind = kind, why, "ignored an event from Slack");
-                Answer::Ack
+                Acknowledgement::Ack
             }
             // Acknowledge an invalid payload, so that Slack does not repeat it.
             Err(error) => {
                 tracing::warn!(slack.kind = kind, %error, "ignored an event from Slack that cannot be read");
-                Answer::Ack
+                Acknowledgement::Ack
             }
         }
     }
@@ -126,40 +126,40 @@ impl Receiver {
         (*typed != cluster).then(|| "This is not the cluster's name. Type it as the card shows it.".into())
     }
 
-    async fn store(&self, arrival: &Arrival, within: Duration) -> Stored {
+    async fn store(&self, arrival: &Arrival, within: Duration) -> IsStored {
         let receive = self.app.ledger.receive(arrival, &self.app.worker, inbox::LEASE, Timestamp::now());
         match tokio::time::timeout(within, receive).await {
             Ok(Ok(Some(inbound))) => {
                 inbox::spawn(&self.app, inbound);
-                Stored::Yes
+                IsStored::Yes
             }
             Ok(Ok(None)) => {
                 tracing::info!(inbox.key = arrival.key, "ignored an event that Slack has repeated");
-                Stored::Yes
+                IsStored::Yes
             }
             Ok(Err(error)) => {
                 tracing::warn!(inbox.key = arrival.key, %error, "could not store an event from Slack");
-                Stored::No
+                IsStored::No
             }
             Err(_) => {
                 tracing::warn!(
                     inbox.key = arrival.key,
                     "the database is too slow to store an event from Slack"
                 );
-                Stored::Unsure
+                IsStored::Unsure
             }
         }
     }
 
     /// Tells the person that their command or click may be lost. Slack repeats neither of them.
-    fn apologise(&self, why: &str, kind: &str, is_form: bool, arrival: &Arrival) -> Answer {
+    fn apologise(&self, why: &str, kind: &str, is_form: bool, arrival: &Arrival) -> Acknowledgement {
         match kind {
-            "command" => Answer::Body(json!({ "response_type": "ephemeral", "text": why })),
+            "command" => Acknowledgement::Body(json!({ "response_type": "ephemeral", "text": why })),
             _ if is_form => keep_form_open(why),
             _ => {
                 let reply = arrival.reply_to.as_deref().and_then(|text| serde_json::from_str(text).ok());
                 self.tell(reply.and_then(|reply: ReplyTarget| reply.url), why.to_string());
-                Answer::Ack
+                Acknowledgement::Ack
             }
         }
     }
@@ -178,8 +178,8 @@ impl Receiver {
 }
 
 /// Returns a response that keeps the form open with its input and shows the error `why`.
-fn keep_form_open(why: &str) -> Answer {
-    Answer::Body(json!({ "response_action": "errors", "errors": { INPUT.0: why } }))
+fn keep_form_open(why: &str) -> Acknowledgement {
+    Acknowledgement::Body(json!({ "response_action": "errors", "errors": { INPUT.0: why } }))
 }
 
 async fn open_form(api: Arc<Api>, form: Form) {

@@ -8,7 +8,7 @@
 
 use super::api::Api;
 use super::failure::Failure;
-use super::receive::{Answer, Incoming, Receiver};
+use super::receive::{Acknowledgement, Incoming, Receiver};
 use crate::config::slack::is_loopback;
 use futures::{SinkExt, StreamExt};
 use serde::Deserialize;
@@ -111,7 +111,7 @@ async fn open(api: &Api) -> Result<Socket, NotOpened> {
     // Do not log the URL, because it contains the credentials of the connection.
     let plain = url.strip_prefix("ws://").map(|rest| format!("http://{rest}"));
     if !(url.starts_with("wss://") || plain.is_some_and(|url| is_loopback(&url))) {
-        return Err(failed("Slack named an address without TLS".into()));
+        return Err(failed("Slack returned a WebSocket URL without TLS".into()));
     }
     let config = WebSocketConfig::default().max_message_size(Some(LONGEST)).max_frame_size(Some(LONGEST));
     let hello = async {
@@ -246,19 +246,19 @@ async fn handle(receiver: &Receiver, envelope: Envelope) -> Option<String> {
     }
     let answer = match parse(&envelope.kind, envelope.payload) {
         Ok(Some(incoming)) => receiver.receive(incoming).await,
-        Ok(None) => Answer::Ack,
+        Ok(None) => Acknowledgement::Ack,
         Err(error) => {
             tracing::warn!(slack.envelope = id, error, "ignored an envelope that cannot be read");
-            Answer::Ack
+            Acknowledgement::Ack
         }
     };
     match answer {
-        Answer::Ack => Some(json!({ "envelope_id": id }).to_string()),
-        Answer::Body(payload) if envelope.accepts_response_payload => {
+        Acknowledgement::Ack => Some(json!({ "envelope_id": id }).to_string()),
+        Acknowledgement::Body(payload) if envelope.accepts_response_payload => {
             Some(json!({ "envelope_id": id, "payload": payload }).to_string())
         }
-        Answer::Body(_) => Some(json!({ "envelope_id": id }).to_string()),
-        Answer::SendAgain => None,
+        Acknowledgement::Body(_) => Some(json!({ "envelope_id": id }).to_string()),
+        Acknowledgement::SendAgain => None,
     }
 }
 

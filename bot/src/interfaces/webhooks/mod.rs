@@ -50,7 +50,7 @@ async fn receive(
 }
 
 #[derive(Deserialize)]
-struct Known {
+struct RulesQuery {
     /// The version of the rules that the agent already has.
     version: Option<String>,
 }
@@ -60,7 +60,7 @@ struct Known {
 async fn rules(
     State(app): State<App>,
     Path((kind, name)): Path<(String, String)>,
-    Query(known): Query<Known>,
+    Query(known): Query<RulesQuery>,
     headers: HeaderMap,
 ) -> Response {
     let is_asked = |intake: &Intake| {

@@ -3,7 +3,7 @@
 
 mod report;
 
-pub use report::{Outcome, Report, Seconds};
+pub use report::{DrillOutcome, Report, Seconds};
 
 use super::notice::tell_rooms;
 use crate::access::Guard;
@@ -35,7 +35,9 @@ async fn store(app: &App, now: Timestamp) -> Result<(), LedgerError> {
     for id in app.ledger.drills_to_report(BATCH).await? {
         let Some(view) = app.ledger.view(id).await? else { continue };
         let Some(report) = make(app, &view, now).await? else { continue };
-        let Some(ended_at) = report.ended.filter(|_| report.outcome != Outcome::UnderWay) else { continue };
+        let Some(ended_at) = report.ended.filter(|_| report.outcome != DrillOutcome::UnderWay) else {
+            continue;
+        };
         let card = draw::json(&card(app, &view.request, &report));
         tell_rooms(app, id.0, &format!("{id}:drill"), &card).await?;
         let doc = serde_json::to_value(&report).unwrap_or_default();
@@ -88,9 +90,9 @@ fn access(drill: &Request) -> Access {
 fn card(app: &App, drill: &Request, report: &Report) -> Card {
     let target = &drill.plan.target;
     let tone = match report.outcome {
-        Outcome::Healed => Tone::Good,
-        Outcome::UnderWay | Outcome::Mended | Outcome::CalledOff => Tone::Neutral,
-        Outcome::GivenBack | Outcome::Failed => Tone::Bad,
+        DrillOutcome::Healed => Tone::Good,
+        DrillOutcome::UnderWay | DrillOutcome::Mended | DrillOutcome::CalledOff => Tone::Neutral,
+        DrillOutcome::GivenBack | DrillOutcome::Failed => Tone::Bad,
     };
     Card {
         text: Some(format!("{}.", draw::upper(&report.sentence()))),
@@ -128,7 +130,8 @@ async fn make(app: &App, view: &RequestView, now: Timestamp) -> Result<Option<Re
     let Some(mut report) = report::report(view, &incidents, now) else { return Ok(None) };
     let before = app.ledger.drill_before(&report::key(view), began).await?;
     let before = before.and_then(|row| serde_json::from_value::<Report>(row.doc).ok());
-    report.healed_before =
-        before.filter(|before| before.outcome == Outcome::Healed).and_then(|before| before.seconds.healed);
+    report.healed_before = before
+        .filter(|before| before.outcome == DrillOutcome::Healed)
+        .and_then(|before| before.seconds.healed);
     Ok(Some(report))
 }

@@ -14,7 +14,7 @@ const NEWS: SignedDuration = SignedDuration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum Outcome {
+pub enum DrillOutcome {
     /// The drill or its incident has not ended.
     UnderWay,
     /// A rule healed the fault, and its verification passed.
@@ -75,7 +75,7 @@ pub struct Report {
     /// The time when the fault was gone.
     #[schema(value_type = Option<String>)]
     pub ended: Option<Timestamp>,
-    pub outcome: Outcome,
+    pub outcome: DrillOutcome,
     pub seconds: Seconds,
     /// The id of the incident that Petrel opened for the fault.
     #[schema(value_type = Option<String>)]
@@ -147,12 +147,12 @@ pub fn report(view: &RequestView, incidents: &[Incident], now: Timestamp) -> Opt
         None => mended.is_none() && now.duration_since(ended) < NEWS,
     });
     let outcome = match view.request.state {
-        _ if ended.is_none() || waits => Outcome::UnderWay,
-        RequestState::Succeeded if helped.is_some() && proven.is_some() => Outcome::Healed,
-        RequestState::Succeeded => Outcome::Mended,
-        RequestState::RolledBack if view.request.cancel.is_some() => Outcome::CalledOff,
-        RequestState::RolledBack => Outcome::GivenBack,
-        _ => Outcome::Failed,
+        _ if ended.is_none() || waits => DrillOutcome::UnderWay,
+        RequestState::Succeeded if helped.is_some() && proven.is_some() => DrillOutcome::Healed,
+        RequestState::Succeeded => DrillOutcome::Mended,
+        RequestState::RolledBack if view.request.cancel.is_some() => DrillOutcome::CalledOff,
+        RequestState::RolledBack => DrillOutcome::GivenBack,
+        _ => DrillOutcome::Failed,
     };
     let healing = helped.or_else(|| incident.and_then(|incident| incident.healings.last()));
     Some(Report {
@@ -176,35 +176,35 @@ impl Report {
         let seconds = |value: Option<f64>| value.map_or("-".to_string(), |value| format!("{value:.0} s"));
         let rule = || self.rule.as_deref().unwrap_or("a rule");
         match self.outcome {
-            Outcome::UnderWay if self.ended.is_some() => {
+            DrillOutcome::UnderWay if self.ended.is_some() => {
                 "the fault is gone; its incident is still open".into()
             }
-            Outcome::UnderWay => match (self.seconds.detected, self.seconds.proposed) {
+            DrillOutcome::UnderWay => match (self.seconds.detected, self.seconds.proposed) {
                 (None, _) => "the fault is in place; nothing has reported it yet".into(),
                 (Some(_), None) => "detected; no rule has proposed a fix yet".into(),
                 _ => "detected; a rule has proposed a fix".into(),
             },
-            Outcome::Healed => format!(
+            DrillOutcome::Healed => format!(
                 "healed in {} by rule \"{}\", verified after {}",
                 seconds(self.seconds.healed),
                 rule(),
                 seconds(self.seconds.verified)
             ),
-            Outcome::Mended => {
+            DrillOutcome::Mended => {
                 let detected = if self.incident.is_some() { "detected" } else { "not detected" };
                 format!("{detected}; fixed after {} without a verified healing", seconds(self.seconds.healed))
             }
-            Outcome::GivenBack if self.incident.is_none() => {
+            DrillOutcome::GivenBack if self.incident.is_none() => {
                 "not detected; the drill removed the fault at its end".into()
             }
-            Outcome::GivenBack if self.rule.is_none() => {
+            DrillOutcome::GivenBack if self.rule.is_none() => {
                 "detected, but no rule proposed a fix; the drill removed the fault at its end".into()
             }
-            Outcome::GivenBack => {
+            DrillOutcome::GivenBack => {
                 format!("rule \"{}\" did not heal it in time; the drill removed the fault at its end", rule())
             }
-            Outcome::CalledOff => "cancelled; the fault was removed".into(),
-            Outcome::Failed => "failed; the request page says why".into(),
+            DrillOutcome::CalledOff => "cancelled; the fault was removed".into(),
+            DrillOutcome::Failed => "failed; the request page says why".into(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Draws the card with the answer of a language model. The card quotes the answer and removes its
 //! links, because an attacker could have written instructions for the model into a log.
 
-use super::conversation::{Conclusion, Found, Reading};
+use super::conversation::{Conclusion, InvestigationResult, ReadResult};
 use crate::app::App;
 use crate::cards::{Card, Table, Tone};
 use crate::config::LanguageModel;
@@ -11,7 +11,7 @@ use ledger::{IncidentId, ModelUsage};
 /// Maximum length of an answer in characters. All chats can show a text of this length.
 const LONGEST: usize = 1_300;
 
-pub fn card(app: &App, model: &LanguageModel, incident: IncidentId, found: &Found) -> Card {
+pub fn card(app: &App, model: &LanguageModel, incident: IncidentId, found: &InvestigationResult) -> Card {
     let id = incident.short();
     let (title, text) = match &found.conclusion {
         Conclusion::Cause(text) => (format!("The model {} about incident {id}", model.model), quoted(text)),
@@ -21,7 +21,7 @@ pub fn card(app: &App, model: &LanguageModel, incident: IncidentId, found: &Foun
         ("Requested change".to_string(), format!("{}, request {}", request.plan.summary, request.id.short()))
     });
     let cost = (found.used.tokens > 0).then(|| ("Cost".to_string(), cost(app, model, &found.used)));
-    let row = |(at, result): (usize, &Reading)| vec![(at + 1).to_string(), untrusted(&result.line)];
+    let row = |(at, result): (usize, &ReadResult)| vec![(at + 1).to_string(), untrusted(&result.line)];
     let rows = found.results.iter().enumerate().map(row);
     let links = found.results.iter().map(|result| result.page.clone());
     Card {

@@ -29,7 +29,7 @@ pub struct Said {
 }
 
 /// Why an attempt to get a message failed.
-struct Failed {
+struct ModelFailure {
     why: String,
     /// The minimum delay before another attempt. `None` if a retry cannot help.
     again: Option<Duration>,
@@ -71,7 +71,7 @@ impl<'a> Client<'a> {
         let body = body.to_string();
         let mut pause = PAUSE;
         for _ in 1..ATTEMPTS {
-            let Failed { why, again } = match self.attempt(&body, until).await {
+            let ModelFailure { why, again } = match self.attempt(&body, until).await {
                 Ok(said) => return Ok(said),
                 Err(failed) => failed,
             };
@@ -84,18 +84,18 @@ impl<'a> Client<'a> {
         self.attempt(&body, until).await.map_err(|failed| failed.why)
     }
 
-    async fn attempt(&self, body: &str, until: Instant) -> Result<Said, Failed> {
-        let late = |_| Err(Failed { why: "The model did not answer in time.".into(), again: None });
+    async fn attempt(&self, body: &str, until: Instant) -> Result<Said, ModelFailure> {
+        let late = |_| Err(ModelFailure { why: "The model did not answer in time.".into(), again: None });
         timeout_at(until, self.post(body)).await.unwrap_or_else(late)
     }
 
-    async fn post(&self, body: &str) -> Result<Said, Failed> {
+    async fn post(&self, body: &str) -> Result<Said, ModelFailure> {
         let call = self.http.post(self.address("chat/completions"));
         let mut answer =
             self.send(call.header("Content-Type", "application/json").body(body.to_string())).await?;
         let (status, pause) = (answer.status(), retry_after(answer.headers(), Timestamp::now()));
         let Some(text) = outside::body(&mut answer, LARGEST).await.map_err(unreachable)? else {
-            return Err(Failed { why: "The model's answer is too long.".into(), again: None });
+            return Err(ModelFailure { why: "The model's answer is too long.".into(), again: None });
         };
         if !status.is_success() {
             let said: String = String::from_utf8_lossy(&text).chars().take(500).collect();
@@ -107,13 +107,13 @@ impl<'a> Client<'a> {
             let is_passing = status.is_server_error()
                 || matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT);
             let again = is_passing.then_some(pause.unwrap_or_default());
-            return Err(Failed { why: refusal(status).into(), again });
+            return Err(ModelFailure { why: refusal(status).into(), again });
         }
         let mut answer: Value = actions::json::read(&text).unwrap_or_default();
         let message = answer.pointer_mut("/choices/0/message").map(Value::take).unwrap_or_default();
         if !message.is_object() {
             let why = "Petrel cannot read the answer of the model's server.".into();
-            return Err(Failed { why, again: Some(Duration::ZERO) });
+            return Err(ModelFailure { why, again: Some(Duration::ZERO) });
         }
         let count = |name: &str, text: &str| answer["usage"][name].as_i64().unwrap_or_else(|| tokens(text));
         let (read, written) =
@@ -122,9 +122,9 @@ impl<'a> Client<'a> {
         Ok(Said { message, used: ModelUsage { tokens: read + written, cost: cost / 1e6 } })
     }
 
-    async fn send(&self, mut call: RequestBuilder) -> Result<Response, Failed> {
+    async fn send(&self, mut call: RequestBuilder) -> Result<Response, ModelFailure> {
         let header = self.model.login().authorization().await;
-        if let Some(header) = header.map_err(|why| Failed { why, again: None })? {
+        if let Some(header) = header.map_err(|why| ModelFailure { why, again: None })? {
             call = call.header(AUTHORIZATION, header);
         }
         call.send().await.map_err(unreachable)
@@ -135,10 +135,10 @@ impl<'a> Client<'a> {
     }
 }
 
-fn unreachable(error: reqwest::Error) -> Failed {
+fn unreachable(error: reqwest::Error) -> ModelFailure {
     let error = error.without_url();
     tracing::warn!(error = &error as &dyn std::error::Error, "a language model cannot be reached");
-    Failed { why: "The model's server cannot be reached.".into(), again: Some(Duration::ZERO) }
+    ModelFailure { why: "The model's server cannot be reached.".into(), again: Some(Duration::ZERO) }
 }
 
 fn refusal(status: StatusCode) -> &'static str {

@@ -39,9 +39,9 @@ pub enum Conclusion {
     Unknown(String),
 }
 
-pub struct Found {
+pub struct InvestigationResult {
     pub conclusion: Conclusion,
-    pub results: Vec<Reading>,
+    pub results: Vec<ReadResult>,
     pub proposal: Option<Request>,
     pub used: ModelUsage,
     /// The queries that people need to read the answer.
@@ -49,7 +49,7 @@ pub struct Found {
 }
 
 /// A tool's result that the model has read.
-pub struct Reading {
+pub struct ReadResult {
     /// The command that shows people the same result.
     pub line: String,
     /// The console page about the result. Empty if there is none.
@@ -67,7 +67,7 @@ struct Conversation<'a> {
     called: BTreeSet<String>,
     /// The number of successful calls.
     useful: usize,
-    results: Vec<Reading>,
+    results: Vec<ReadResult>,
     used: ModelUsage,
     guard: Guard,
 }
@@ -80,8 +80,8 @@ pub async fn investigate(
     asked: &Investigation,
     used: ModelUsage,
     lease: Duration,
-) -> Result<Found, LedgerError> {
-    let nothing = |why: &str| Found {
+) -> Result<InvestigationResult, LedgerError> {
+    let nothing = |why: &str| InvestigationResult {
         conclusion: Conclusion::Unknown(why.into()),
         results: Vec::new(),
         proposal: None,
@@ -128,7 +128,7 @@ pub async fn investigate(
     }
     let Conversation { results, used, guard, who, .. } = talk;
     let guard = Guard { asker: Some(who.person), ..Guard::all([guard]) };
-    Ok(Found { conclusion, results, proposal, used, guard })
+    Ok(InvestigationResult { conclusion, results, proposal, used, guard })
 }
 
 impl Conversation<'_> {
@@ -241,7 +241,7 @@ impl Conversation<'_> {
         let page = line.as_ref().map(|_| page(&arguments, card.link.as_deref()));
         self.needs(card.guard);
         let (Some(line), Some(page)) = (line, page) else { return Ok(text) };
-        self.results.push(Reading { line, page });
+        self.results.push(ReadResult { line, page });
         Ok(format!("Result [{}]\n{text}", self.results.len()))
     }
 

@@ -34,8 +34,8 @@ pub fn shifts(text: &str, [from, until]: [DateTime<Utc>; 2], local: Tz) -> Resul
         return Err(format!("it has the unknown time zone '{unknown}'"));
     }
     let zone = usual.and_then(zones::named).unwrap_or(local);
-    let events: Vec<Event<'_>> =
-        components(&properties).into_iter().filter_map(|event| Event::read(&event, zone)).collect();
+    let events: Vec<CalendarEvent<'_>> =
+        components(&properties).into_iter().filter_map(|event| CalendarEvent::read(&event, zone)).collect();
     let shifts = events.iter().flat_map(|event| {
         let moved = events.iter().filter(|other| other.uid == event.uid).filter_map(|other| other.replaces);
         let starts = event.starts([from, until], &moved.collect::<Vec<_>>()).into_iter();
@@ -72,7 +72,7 @@ fn components<'a>(properties: &[Property<'a>]) -> Vec<Vec<Property<'a>>> {
     events
 }
 
-struct Event<'a> {
+struct CalendarEvent<'a> {
     uid: &'a str,
     texts: Vec<String>,
     zone: Tz,
@@ -94,10 +94,10 @@ struct Repeats {
     until: Option<DateTime<Utc>>,
 }
 
-impl<'a> Event<'a> {
+impl<'a> CalendarEvent<'a> {
     /// Parses an event. Returns `None` if Petrel does not support it. A cancelled event has no
     /// texts, but can replace an occurrence of another one.
-    fn read(properties: &[Property<'a>], usual: Tz) -> Option<Event<'a>> {
+    fn read(properties: &[Property<'a>], usual: Tz) -> Option<CalendarEvent<'a>> {
         let all = |wanted: &'static str| properties.iter().filter(move |(name, ..)| *name == wanted);
         let one = |wanted| all(wanted).next();
         let is_cancelled = one("STATUS").is_some_and(|(.., status)| *status == "CANCELLED");
@@ -122,7 +122,7 @@ impl<'a> Event<'a> {
         let except = all("EXDATE").flat_map(|(_, parameters, values)| {
             values.split(',').filter_map(move |value| moment(parameters, value, usual))
         });
-        Some(Event {
+        Some(CalendarEvent {
             uid: one("UID").map_or("", |(.., uid)| uid),
             texts: title.into_iter().chain(attendees).filter(|_| !is_cancelled).collect(),
             zone,

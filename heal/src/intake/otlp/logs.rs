@@ -3,7 +3,7 @@
 use super::{
     lines::Records,
     message::Rejected,
-    reader::{Logs, Outcome},
+    reader::{Logs, RuleResults},
     resource::{Services, find_workload},
 };
 use crate::{
@@ -43,7 +43,7 @@ pub(super) async fn read(
         // Let other messages continue, even if this one is large.
         tokio::task::yield_now().await;
         let doc = memory.docs.get(&name);
-        let Outcome { cluster, report, changed, known } = own.read(&name, doc, &lines, id, now);
+        let RuleResults { cluster, report, changed, known } = own.read(&name, doc, &lines, id, now);
         if doc.is_none() && matches!(changed, Some(Some(_))) {
             // Reject these lines.
             // If the state of the log is not stored, its findings would never end.

@@ -44,14 +44,14 @@ fn source(cluster: &str) -> String {
 
 /// The events that a message causes.
 #[derive(Default)]
-struct News {
+struct NewEvents {
     /// The active problems of each cluster.
     active: BTreeMap<String, BTreeMap<Fingerprint, Event>>,
     events: BTreeMap<Fingerprint, Event>,
     rejected: Rejected,
 }
 
-impl News {
+impl NewEvents {
     /// Decides whether a value becomes an event.
     /// If a series has several values, only the last one counts.
     async fn add(&mut self, healer: &Healer, cluster: String, event: Event) -> Result<(), LedgerError> {
@@ -81,7 +81,7 @@ pub(super) async fn receive(
     message: Message,
     context: Context<'_>,
 ) -> Result<Rejected, LedgerError> {
-    let (rules, mut news, mut count) = (healer.rules.current(), News::default(), 0);
+    let (rules, mut news, mut count) = (healer.rules.current(), NewEvents::default(), 0);
     let mut services = Services::new();
     for Group { resource, records } in message.groups {
         let read = of_resource(resource).and_then(|own| Ok((subject(&own, context.scope)?.1, own)));

@@ -4,7 +4,7 @@ use crate::rules::Rules;
 use actions::secret::hide;
 use jiff::{SignedDuration, Timestamp};
 use patrol::{
-    engine::{self, Engine, Framing, Input, Log, Memory, Next},
+    engine::{self, AfterInput, Engine, Framing, Input, Log, Memory},
     report::{Patterns, Report},
     rule::Source,
 };
@@ -54,10 +54,10 @@ pub struct Logs {
     version: String,
     rules: Arc<engine::Rules>,
     engine: Engine,
-    known: HashMap<String, Known>,
+    known: HashMap<String, CachedLog>,
 }
 
-pub(super) struct Known {
+pub(super) struct CachedLog {
     log: Log,
     /// When this process last reported the patterns.
     reported: Timestamp,
@@ -65,7 +65,7 @@ pub(super) struct Known {
 
 /// The state of a log in the database.
 #[derive(Clone, Serialize, Deserialize)]
-struct Stored {
+struct StoredLog {
     cluster: String,
     source: Source,
     memory: Memory,
@@ -78,12 +78,12 @@ struct Stored {
 
 /// The result of applying the log rules to new lines of a log.
 #[derive(Default)]
-pub(super) struct Outcome {
+pub(super) struct RuleResults {
     pub cluster: String,
     pub report: Report,
     /// The new state of the log, if it has changed. `Some(None)` deletes the state.
     pub changed: Option<Option<Value>>,
-    pub known: Option<Known>,
+    pub known: Option<CachedLog>,
 }
 
 impl Default for Logs {
@@ -93,10 +93,10 @@ impl Default for Logs {
     }
 }
 
-impl Stored {
-    fn new(first: &Lines, now: Timestamp) -> Stored {
+impl StoredLog {
+    fn new(first: &Lines, now: Timestamp) -> StoredLog {
         let (cluster, source) = (first.cluster.clone(), first.source.clone());
-        Stored { cluster, source, memory: Memory::default(), at: now, ids: Vec::new() }
+        StoredLog { cluster, source, memory: Memory::default(), at: now, ids: Vec::new() }
     }
 }
 
@@ -125,19 +125,21 @@ impl Logs {
         lines: &[Lines],
         id: u64,
         now: Timestamp,
-    ) -> Outcome {
+    ) -> RuleResults {
         // Ignore a state that another version of Petrel stored in another format.
-        let before = doc.and_then(|doc| Stored::deserialize(doc).ok());
-        let stored = before.clone().or_else(|| lines.first().map(|first| Stored::new(first, now)));
-        let Some(mut stored) = stored else { return Outcome { changed: Some(None), ..Outcome::default() } };
+        let before = doc.and_then(|doc| StoredLog::deserialize(doc).ok());
+        let stored = before.clone().or_else(|| lines.first().map(|first| StoredLog::new(first, now)));
+        let Some(mut stored) = stored else {
+            return RuleResults { changed: Some(None), ..RuleResults::default() };
+        };
         if !lines.is_empty() && stored.ids.contains(&id) {
-            return Outcome::default();
+            return RuleResults::default();
         }
-        let mut outcome = Outcome { cluster: stored.cluster.clone(), ..Outcome::default() };
+        let mut outcome = RuleResults { cluster: stored.cluster.clone(), ..RuleResults::default() };
         if lines.is_empty() && now.duration_since(stored.at) > SILENT {
             std::mem::take(&mut stored.memory).end(&stored.source, now, &mut outcome.report.findings);
         } else {
-            let new = || Known {
+            let new = || CachedLog {
                 log: Log::new(name, stored.source.clone(), Memory::default(), Timestamp::MIN),
                 reported: now,
             };
@@ -161,14 +163,14 @@ impl Logs {
 
     fn read_log(
         &mut self,
-        known: &mut Known,
+        known: &mut CachedLog,
         lines: &[Lines],
         id: u64,
-        stored: &mut Stored,
+        stored: &mut StoredLog,
         now: Timestamp,
         report: &mut Report,
     ) {
-        let Known { log, reported } = known;
+        let CachedLog { log, reported } = known;
         log.memory = std::mem::take(&mut stored.memory);
         let mut offset = 0;
         for Lines { source, text, .. } in lines {
@@ -177,7 +179,7 @@ impl Logs {
                 log.source = source.clone();
                 log.load(&self.rules);
             }
-            let (bytes, framing, next) = (text.as_bytes(), Framing::Container, Next::Quiet);
+            let (bytes, framing, next) = (text.as_bytes(), Framing::Container, AfterInput::Quiet);
             let input = Input { bytes, framing, file: id, offset, next, now };
             self.engine.read(log, input, &mut report.findings);
             offset += text.len() as u64;
@@ -195,7 +197,7 @@ impl Logs {
 
     /// Remembers the patterns of these logs.
     /// If there are too many logs, forgets those that had no new lines for the longest time.
-    pub(super) fn keep(&mut self, known: Vec<(String, Known)>) {
+    pub(super) fn keep(&mut self, known: Vec<(String, CachedLog)>) {
         self.known.extend(known);
         while self.known.len() > MOST_LOGS {
             let oldest = self.known.iter().min_by_key(|(_, known)| known.log.last_read);

@@ -7,7 +7,7 @@ use super::input::*;
 use super::list::list;
 use super::step::step;
 use crate::language::ast::{Commented, Condition, Limit, List, On, Origin, Rule, Scope, Step, Verify};
-use crate::language::lex::Kind;
+use crate::language::lex::TokenKind;
 use crate::language::problem::Problem;
 use crate::language::span::At;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use winnow::{Parser, combinator::preceded};
 pub(super) fn rule(input: &mut Input<'_>) -> Parsed<Block<Rule>> {
     let reported = input.state.problems.0.len();
     let start = peek(input).span;
-    let mut parts = Parts::default();
+    let mut parts = RuleClauses::default();
     let mut name = None;
     if take_word(input, "rule") {
         name = Some(text("the rule's name in quotes").parse_next(input)?);
@@ -28,7 +28,7 @@ pub(super) fn rule(input: &mut Input<'_>) -> Parsed<Block<Rule>> {
     let header_end = index(input);
     let short = name.is_none();
     while !at_sign(input, "}") {
-        if peek(input).kind == Kind::End || begins_rule(input) {
+        if peek(input).kind == TokenKind::End || begins_rule(input) {
             return Err(unclosed(input, "{", "}", opened));
         }
         let first = index(input);
@@ -74,7 +74,7 @@ pub(super) fn rule(input: &mut Input<'_>) -> Parsed<Block<Rule>> {
 
 /// The clauses of the rule that have been parsed so far.
 #[derive(Default)]
-struct Parts {
+struct RuleClauses {
     on: Option<Commented<On>>,
     when: Vec<Commented<Condition>>,
     unless: Option<Commented<At<Duration>>>,
@@ -84,10 +84,10 @@ struct Parts {
     otherwise: Option<Commented<List<Step>>>,
 }
 
-fn clause(input: &mut Input<'_>, parts: &mut Parts, short: bool) -> Parsed<()> {
+fn clause(input: &mut Input<'_>, parts: &mut RuleClauses, short: bool) -> Parsed<()> {
     let start = index(input);
     let token = peek(input);
-    let Kind::Word(keyword) = token.kind else {
+    let TokenKind::Word(keyword) = token.kind else {
         return Err(expected_word(input, "a clause of the rule", &CLAUSES[usize::from(short)..]));
     };
     let twice = match keyword {
@@ -115,7 +115,7 @@ fn clause(input: &mut Input<'_>, parts: &mut Parts, short: bool) -> Parsed<()> {
             next(input);
             let value = condition::condition(input)?;
             parts.when.push(commented(input, start, value));
-            if let Kind::Word(joint @ ("and" | "or")) = peek(input).kind {
+            if let TokenKind::Word(joint @ ("and" | "or")) = peek(input).kind {
                 let help = match joint {
                     "and" => "write another `when` line: all of them must hold",
                     _ => "write another rule: each acts on its own",

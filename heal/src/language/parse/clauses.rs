@@ -2,7 +2,7 @@
 
 use super::{comment::without_last_blank, input::*};
 use crate::language::ast::{Commented, Line};
-use crate::language::lex::Kind;
+use crate::language::lex::TokenKind;
 use crate::language::span::Span;
 
 /// Parses the clauses after an opening brace, and the closing brace.
@@ -15,7 +15,7 @@ pub(super) fn clauses<'t>(
     mut clause: impl FnMut(&mut Input<'t>) -> Parsed<()>,
 ) -> Parsed<Vec<Line>> {
     while !at_sign(input, "}") {
-        if peek(input).kind == Kind::End || begins_rule(input) {
+        if peek(input).kind == TokenKind::End || begins_rule(input) {
             return Err(unclosed(input, "{", "}", opened));
         }
         let first = index(input);
@@ -23,7 +23,7 @@ pub(super) fn clauses<'t>(
             report(input, failure);
             skip_clause(input, first, |input, depth| {
                 let token = peek(input);
-                let is_clause = matches!(token.kind, Kind::Word(word) if words.contains(&word));
+                let is_clause = matches!(token.kind, TokenKind::Word(word) if words.contains(&word));
                 begins_rule(input) || depth == 0 && token.indent.is_some() && is_clause
             });
         }

@@ -2,22 +2,22 @@
 
 use super::{expression::value, input::*};
 use crate::language::ast::{Check, Condition, Pod, Subject, Which};
-use crate::language::lex::Kind;
+use crate::language::lex::TokenKind;
 use crate::language::span::At;
 use winnow::Parser;
 
 const CONDITIONS: [&str; 4] = ["promql", "exec", "log", "condition"];
 
 pub(super) fn begins(input: &Input<'_>) -> bool {
-    matches!(peek(input).kind, Kind::Word(word) if CONDITIONS.contains(&word))
+    matches!(peek(input).kind, TokenKind::Word(word) if CONDITIONS.contains(&word))
 }
 
 pub(super) fn condition(input: &mut Input<'_>) -> Parsed<Condition> {
     match peek(input).kind {
-        Kind::Word("promql") => promql(input),
-        Kind::Word("exec") => exec(input),
-        Kind::Word("log") => log(input),
-        Kind::Word("condition") => status(input),
+        TokenKind::Word("promql") => promql(input),
+        TokenKind::Word("exec") => exec(input),
+        TokenKind::Word("log") => log(input),
+        TokenKind::Word("condition") => status(input),
         _ => Err(expected_word(input, "a condition", &CONDITIONS)),
     }
 }
@@ -26,11 +26,11 @@ pub(super) fn condition(input: &mut Input<'_>) -> Parsed<Condition> {
 pub(super) fn check(input: &mut Input<'_>) -> Parsed<Check> {
     let start = peek(input).span;
     match peek(input).kind {
-        Kind::Word("alert") => {
+        TokenKind::Word("alert") => {
             next(input);
             Ok(Check::AlertResolved(start.to(word("resolved").parse_next(input)?)))
         }
-        Kind::Word("rollout") => {
+        TokenKind::Word("rollout") => {
             next(input);
             Ok(Check::RolloutHealthy(start.to(word("healthy").parse_next(input)?)))
         }
@@ -78,7 +78,7 @@ fn pod(input: &mut Input<'_>) -> Parsed<Pod> {
     word("pod").parse_next(input)?;
     sign("(").parse_next(input)?;
     let which = match &peek(input).kind {
-        Kind::Text(name) => At::new(Which::Name(name.clone()), next(input).span),
+        TokenKind::Text(name) => At::new(Which::Name(name.clone()), next(input).span),
         _ => {
             let what = "`workload`, `pod` or a pod's name in quotes";
             let subject = closed(input, what, &[Subject::Workload, Subject::Pod], Subject::word)?;

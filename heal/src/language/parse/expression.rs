@@ -2,7 +2,7 @@
 
 use super::{input::*, list::list};
 use crate::language::ast::{Attribute, Expression, Value};
-use crate::language::lex::Kind;
+use crate::language::lex::TokenKind;
 use crate::language::problem::{Problem, shown};
 use crate::language::span::At;
 use winnow::Parser;
@@ -97,11 +97,11 @@ pub(super) fn attribute(input: &mut Input<'_>) -> Parsed<Attribute> {
 
 pub(super) fn value(input: &mut Input<'_>) -> Parsed<At<Value>> {
     match &peek(input).kind {
-        Kind::Text(text) => Ok(At::new(Value::Text(text.clone()), next(input).span)),
-        Kind::Number(_) | Kind::Sign("+" | "-") => {
+        TokenKind::Text(text) => Ok(At::new(Value::Text(text.clone()), next(input).span)),
+        TokenKind::Number(_) | TokenKind::Sign("+" | "-") => {
             number(input).map(|number| At::new(Value::Number(number.value), number.span))
         }
-        Kind::Word(word) => {
+        TokenKind::Word(word) => {
             let help = format!("texts need quotes: \"{}\"", shown(word));
             Err(helped(expected(input, "a number or a text"), help))
         }

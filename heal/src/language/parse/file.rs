@@ -8,22 +8,22 @@ use super::log::log;
 use super::objective::objective;
 use super::runbook::runbook;
 use crate::language::ast::{Commented, File, Line};
-use crate::language::lex::Kind;
+use crate::language::lex::TokenKind;
 
 pub(super) fn file(input: &mut Input<'_>) -> File {
     let mut file = File::default();
     loop {
         let token = peek(input);
         match token.kind {
-            Kind::End => {
+            TokenKind::End => {
                 file.end = without_last_blank(&token.before);
                 return file;
             }
-            Kind::Word("rule" | "on") => file.rules.extend(item(input, rule)),
-            Kind::Word("log") => file.logs.extend(item(input, log)),
-            Kind::Word("inspection") => file.inspections.extend(item(input, inspection)),
-            Kind::Word("objective") => file.objectives.extend(item(input, objective)),
-            Kind::Word("runbook") => file.runbooks.extend(item(input, runbook)),
+            TokenKind::Word("rule" | "on") => file.rules.extend(item(input, rule)),
+            TokenKind::Word("log") => file.logs.extend(item(input, log)),
+            TokenKind::Word("inspection") => file.inspections.extend(item(input, inspection)),
+            TokenKind::Word("objective") => file.objectives.extend(item(input, objective)),
+            TokenKind::Word("runbook") => file.runbooks.extend(item(input, runbook)),
             _ => {
                 let words = ["rule", "on", "log", "runbook", "inspection", "objective"];
                 let failure = expected_word(input, "a rule or a runbook", &words);
@@ -56,7 +56,7 @@ fn item<'t, T>(input: &mut Input<'t>, parse: fn(&mut Input<'t>) -> Parsed<Block<
 }
 
 fn skip_item(input: &mut Input<'_>) {
-    while peek(input).kind != Kind::End && !begins_rule(input) {
+    while peek(input).kind != TokenKind::End && !begins_rule(input) {
         next(input);
     }
 }

@@ -5,7 +5,7 @@ use crate::language::ast::{
     Text,
     runbook::{Part, Term},
 };
-use crate::language::lex::Kind;
+use crate::language::lex::TokenKind;
 use crate::language::operation;
 use crate::language::problem::{Problem, shown};
 use crate::language::span::{At, Span};
@@ -42,7 +42,7 @@ fn chain<'t>(
 
 fn operator_here(input: &Input<'_>) -> Option<Operation> {
     match peek(input).kind {
-        Kind::Word(word) | Kind::Sign(word) => operation::from_word(word),
+        TokenKind::Word(word) | TokenKind::Sign(word) => operation::from_word(word),
         _ => None,
     }
 }
@@ -126,18 +126,20 @@ fn count(input: &mut Input<'_>) -> Parsed<()> {
 fn value(input: &mut Input<'_>) -> Parsed<Term> {
     let start = peek(input).span;
     let part = match &peek(input).kind {
-        Kind::Text(text) => Part::Text(text.clone()),
-        Kind::Duration(duration) => Part::Duration(*duration),
-        Kind::Number(number) => Part::Number(*number),
-        Kind::Sign("-") => {
+        TokenKind::Text(text) => Part::Text(text.clone()),
+        TokenKind::Duration(duration) => Part::Duration(*duration),
+        TokenKind::Number(number) => Part::Number(*number),
+        TokenKind::Sign("-") => {
             let number = number(input)?;
             return Ok(At::new(Part::Number(number.value), start.to(number.span)));
         }
-        Kind::Word("true") => Part::Switch(true),
-        Kind::Word("false") => Part::Switch(false),
-        Kind::Word("null") => Part::Null,
-        Kind::Word(word) if operation::from_word(word).is_none() && *word != "not" => return name(input),
-        Kind::Sign("(") => {
+        TokenKind::Word("true") => Part::Switch(true),
+        TokenKind::Word("false") => Part::Switch(false),
+        TokenKind::Word("null") => Part::Null,
+        TokenKind::Word(word) if operation::from_word(word).is_none() && *word != "not" => {
+            return name(input);
+        }
+        TokenKind::Sign("(") => {
             next(input);
             let inner = deeper(input, term)?;
             if !at_sign(input, ")") {
@@ -146,12 +148,12 @@ fn value(input: &mut Input<'_>) -> Parsed<Term> {
             next(input);
             return Ok(inner);
         }
-        Kind::Sign("[") => {
+        TokenKind::Sign("[") => {
             let list = deeper(input, |input| list(input, "[", "]", "value", term))?;
             let items = list.items.into_iter().map(|item| item.value).collect();
             return Ok(At::new(Part::List(items), list.span));
         }
-        Kind::Sign("{") => {
+        TokenKind::Sign("{") => {
             let list = deeper(input, |input| list(input, "{", "}", "field", field))?;
             let fields = list.items.into_iter().map(|item| item.value).collect();
             return Ok(At::new(Part::Object(fields), list.span));
@@ -175,8 +177,8 @@ fn name(input: &mut Input<'_>) -> Parsed<Term> {
 /// Parses a field of an object, such as `replicas: 3` or `"app.kubernetes.io/name": "shop"`.
 fn field(input: &mut Input<'_>) -> Parsed<(Text, Term)> {
     let name = match &peek(input).kind {
-        Kind::Text(name) => At::new(name.clone(), next(input).span),
-        Kind::Word(name) => At::new(name.to_string(), next(input).span),
+        TokenKind::Text(name) => At::new(name.clone(), next(input).span),
+        TokenKind::Word(name) => At::new(name.to_string(), next(input).span),
         _ => return Err(expected(input, "the name of a field")),
     };
     if at_sign(input, "-") || at_sign(input, ".") {

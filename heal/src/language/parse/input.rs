@@ -1,7 +1,7 @@
 //! Functions that all parsers use to read tokens and to create error messages.
 
 use crate::language::ast::{Operator, Text};
-use crate::language::lex::{Kind, Token};
+use crate::language::lex::{Token, TokenKind};
 use crate::language::problem::{Problem, Problems, shown};
 use crate::language::span::{At, Span};
 use crate::language::{DEEPEST, suggest};
@@ -67,7 +67,7 @@ pub(super) fn index(input: &Input<'_>) -> usize {
 /// Consumes the next token, unless it is the end of the file.
 pub(super) fn next<'t>(input: &mut Input<'t>) -> &'t Token<'t> {
     let token = peek(input);
-    if token.kind != Kind::End {
+    if token.kind != TokenKind::End {
         let _ = any::<_, Failure>.parse_next(input);
     }
     token
@@ -82,10 +82,10 @@ pub(super) fn last_span(input: &Input<'_>) -> Span {
 /// If that token is on another line, the error points to the end of the previous token.
 pub(super) fn expected(input: &Input<'_>, what: &str) -> Failure {
     let token = peek(input);
-    if token.kind == Kind::Bad {
+    if token.kind == TokenKind::Bad {
         return Failure(None);
     }
-    let new_line = token.indent.is_some() || token.kind == Kind::End;
+    let new_line = token.indent.is_some() || token.kind == TokenKind::End;
     let problem = if new_line && index(input) > 0 {
         let end = last_span(input).end;
         Problem::error(Span { start: end, end }, format!("expected {what}"))
@@ -99,7 +99,7 @@ pub(super) fn expected(input: &Input<'_>, what: &str) -> Failure {
 /// Like [`expected`], but also suggests the word that was probably meant.
 pub(super) fn expected_word(input: &Input<'_>, what: &str, words: &[&str]) -> Failure {
     let token = peek(input);
-    if let Kind::Word(word) = token.kind
+    if let TokenKind::Word(word) = token.kind
         && let Some(meant) = suggest::nearest(word, words.iter().copied())
     {
         return Problem::error(token.span, format!("expected {what}, found {}", token.kind))
@@ -118,20 +118,20 @@ pub(super) fn helped(Failure(problem): Failure, help: impl Into<String>) -> Fail
 }
 
 pub(super) fn at_word(input: &Input<'_>, word: &str) -> bool {
-    matches!(peek(input).kind, Kind::Word(here) if here == word)
+    matches!(peek(input).kind, TokenKind::Word(here) if here == word)
 }
 
 pub(super) fn at_sign(input: &Input<'_>, sign: &str) -> bool {
-    matches!(peek(input).kind, Kind::Sign(here) if here == sign)
+    matches!(peek(input).kind, TokenKind::Sign(here) if here == sign)
 }
 /// Consumes the next token if it is this word. Returns whether it was.
 pub(super) fn take_word(input: &mut Input<'_>, word: &str) -> bool {
-    at_word(input, word) && next(input).kind != Kind::End
+    at_word(input, word) && next(input).kind != TokenKind::End
 }
 
 /// Consumes the next token if it is this sign. Returns whether it was.
 pub(super) fn take_sign(input: &mut Input<'_>, sign: &str) -> bool {
-    at_sign(input, sign) && next(input).kind != Kind::End
+    at_sign(input, sign) && next(input).kind != TokenKind::End
 }
 
 /// If these words come next, consumes them and parses what follows. Otherwise returns `None`.
@@ -152,7 +152,7 @@ pub(super) fn after<'t, T>(
 /// Consumes the next token, which must be one of these words.
 pub(super) fn keyword<'t>(input: &mut Input<'t>, what: &str, words: &[&str]) -> Parsed<(&'t str, Span)> {
     match peek(input).kind {
-        Kind::Word(word) if words.contains(&word) => Ok((word, next(input).span)),
+        TokenKind::Word(word) if words.contains(&word) => Ok((word, next(input).span)),
         _ => Err(expected_word(input, what, words)),
     }
 }
@@ -179,7 +179,7 @@ pub(super) fn sign<'t>(wanted: &'static str) -> impl Parser<Input<'t>, Span, Fai
 /// Parses any word. `what` describes the word in error messages.
 pub(super) fn any_word<'t>(what: &'static str) -> impl Parser<Input<'t>, Text, Failure> {
     move |input: &mut Input<'t>| match peek(input).kind {
-        Kind::Word(word) => Ok(At::new(word.to_string(), next(input).span)),
+        TokenKind::Word(word) => Ok(At::new(word.to_string(), next(input).span)),
         _ => Err(expected(input, what)),
     }
 }
@@ -187,8 +187,8 @@ pub(super) fn any_word<'t>(what: &'static str) -> impl Parser<Input<'t>, Text, F
 /// Parses a text in quotes. `what` describes the text in error messages.
 pub(super) fn text<'t>(what: &'static str) -> impl Parser<Input<'t>, Text, Failure> {
     move |input: &mut Input<'t>| match &peek(input).kind {
-        Kind::Text(text) => Ok(At::new(text.clone(), next(input).span)),
-        Kind::Word(word) => {
+        TokenKind::Text(text) => Ok(At::new(text.clone(), next(input).span)),
+        TokenKind::Word(word) => {
             Err(helped(expected(input, what), format!("write \"{}\", in quotes", shown(word))))
         }
         _ => Err(expected(input, what)),
@@ -197,8 +197,8 @@ pub(super) fn text<'t>(what: &'static str) -> impl Parser<Input<'t>, Text, Failu
 
 pub(super) fn duration(input: &mut Input<'_>) -> Parsed<At<Duration>> {
     match peek(input).kind {
-        Kind::Duration(duration) => Ok(At::new(duration, next(input).span)),
-        Kind::Number(number) => {
+        TokenKind::Duration(duration) => Ok(At::new(duration, next(input).span)),
+        TokenKind::Number(number) => {
             let help = format!("it needs a unit: `{number}m`, or ms, s, h or d");
             Err(helped(expected(input, "a duration"), help))
         }
@@ -209,7 +209,7 @@ pub(super) fn duration(input: &mut Input<'_>) -> Parsed<At<Duration>> {
 /// Parses a whole number. `what` describes the number in error messages.
 pub(super) fn whole<'t>(what: &'static str) -> impl Parser<Input<'t>, At<u32>, Failure> {
     move |input: &mut Input<'t>| match peek(input).kind {
-        Kind::Number(number) if number.fract() == 0.0 && number <= f64::from(u32::MAX) => {
+        TokenKind::Number(number) if number.fract() == 0.0 && number <= f64::from(u32::MAX) => {
             Ok(At::new(number as u32, next(input).span))
         }
         _ => Err(expected(input, what)),
@@ -224,14 +224,16 @@ pub(super) fn number(input: &mut Input<'_>) -> Parsed<At<f64>> {
         next(input);
     }
     match peek(input).kind {
-        Kind::Number(number) => Ok(At::new(if minus { -number } else { number }, start.to(next(input).span))),
+        TokenKind::Number(number) => {
+            Ok(At::new(if minus { -number } else { number }, start.to(next(input).span)))
+        }
         _ => Err(expected(input, "a number")),
     }
 }
 
 /// Parses a comparison operator, such as `==`.
 pub(super) fn operator(input: &mut Input<'_>) -> Parsed<At<Operator>> {
-    if let Kind::Sign(sign) = peek(input).kind
+    if let TokenKind::Sign(sign) = peek(input).kind
         && let Some(operator) = Operator::from_word(sign)
     {
         return Ok(At::new(operator, next(input).span));
@@ -247,7 +249,7 @@ pub(super) fn closed<T: Copy>(
     all: &[T],
     word: fn(T) -> &'static str,
 ) -> Parsed<At<T>> {
-    if let Kind::Word(here) = peek(input).kind
+    if let TokenKind::Word(here) = peek(input).kind
         && let Some(value) = all.iter().find(|value| word(**value) == here)
     {
         return Ok(At::new(*value, next(input).span));
@@ -275,14 +277,14 @@ pub(super) fn deeper<'t, T>(
 pub(super) fn begins_rule(input: &Input<'_>) -> bool {
     let token = peek(input);
     match token.kind {
-        Kind::Word("rule" | "runbook" | "inspection" | "objective") => {
+        TokenKind::Word("rule" | "runbook" | "inspection" | "objective") => {
             token.indent.is_some() && !is_named(input)
         }
-        Kind::Word("on") => token.indent == Some(0) && !is_on_stop(input) && !is_named(input),
+        TokenKind::Word("on") => token.indent == Some(0) && !is_on_stop(input) && !is_named(input),
         // Without a name in quotes, this is the condition `log("…", within: 5m)`.
-        Kind::Word("log") => {
+        TokenKind::Word("log") => {
             let behind = input.state.tokens.get(index(input) + 1).map(|token| &token.kind);
-            token.indent.is_some() && matches!(behind, Some(Kind::Text(_)))
+            token.indent.is_some() && matches!(behind, Some(TokenKind::Text(_)))
         }
         _ => false,
     }
@@ -291,20 +293,20 @@ pub(super) fn begins_rule(input: &Input<'_>) -> bool {
 /// Whether a clause of a rule or a top-level item begins here.
 pub(super) fn begins_clause(input: &Input<'_>) -> bool {
     let token = peek(input);
-    let is_clause = matches!(token.kind, Kind::Word(word) if CLAUSES.contains(&word));
+    let is_clause = matches!(token.kind, TokenKind::Word(word) if CLAUSES.contains(&word));
     begins_rule(input) || token.indent.is_some() && is_clause && !is_on_stop(input) && !is_named(input)
 }
 
 /// Whether the next tokens are `on stop`.
 fn is_on_stop(input: &Input<'_>) -> bool {
     let behind = input.state.tokens.get(index(input) + 1).map(|token| &token.kind);
-    at_word(input, "on") && behind == Some(&Kind::Word("stop"))
+    at_word(input, "on") && behind == Some(&TokenKind::Word("stop"))
 }
 
 /// Whether the next tokens are a name and a colon, as in `replicas: 3`.
 pub(super) fn is_named(input: &Input<'_>) -> bool {
     let behind = input.state.tokens.get(index(input) + 1).map(|token| &token.kind);
-    matches!(peek(input).kind, Kind::Word(_)) && behind == Some(&Kind::Sign(":"))
+    matches!(peek(input).kind, TokenKind::Word(_)) && behind == Some(&TokenKind::Sign(":"))
 }
 
 pub(super) fn unclosed(input: &Input<'_>, open: &str, close: &str, opened: Span) -> Failure {
@@ -326,8 +328,8 @@ pub(super) fn skip_clause(input: &mut Input<'_>, first: usize, begins: impl Fn(&
     let mut depth = 0_usize;
     for token in &tokens[first..index(input)] {
         match token.kind {
-            Kind::Sign("{") => depth += 1,
-            Kind::Sign("}") => depth = depth.saturating_sub(1),
+            TokenKind::Sign("{") => depth += 1,
+            TokenKind::Sign("}") => depth = depth.saturating_sub(1),
             _ => {}
         }
     }
@@ -336,11 +338,11 @@ pub(super) fn skip_clause(input: &mut Input<'_>, first: usize, begins: impl Fn(&
         depth += usize::from(at_sign(input, "{"));
         next(input);
     }
-    while peek(input).kind != Kind::End && !begins(input, depth) {
+    while peek(input).kind != TokenKind::End && !begins(input, depth) {
         match peek(input).kind {
-            Kind::Sign("}") if depth == 0 => return,
-            Kind::Sign("}") => depth -= 1,
-            Kind::Sign("{") => depth += 1,
+            TokenKind::Sign("}") if depth == 0 => return,
+            TokenKind::Sign("}") => depth -= 1,
+            TokenKind::Sign("{") => depth += 1,
             _ => {}
         }
         next(input);

@@ -2,7 +2,7 @@
 
 use super::comment::{commented, commented_around, without_last_blank};
 use super::input::*;
-use crate::language::{ast::List, lex::Kind, span::Span};
+use crate::language::{ast::List, lex::TokenKind, span::Span};
 use winnow::Parser;
 
 /// Parses a list such as `[ a, b ]`. A comma after the last item is allowed.
@@ -79,9 +79,9 @@ pub(super) fn nested_list<'t, T>(
 /// Whether the list ends before the next token, because its closing bracket is missing.
 fn ends_list(input: &Input<'_>, close: &str) -> bool {
     let token = peek(input);
-    token.kind == Kind::End
+    token.kind == TokenKind::End
         || begins_clause(input)
-        || matches!(token.kind, Kind::Sign(sign) if rank(sign) > rank(close))
+        || matches!(token.kind, TokenKind::Sign(sign) if rank(sign) > rank(close))
 }
 
 /// Returns the rank of a closing bracket. It also closes open brackets of lower ranks.
@@ -97,12 +97,12 @@ fn rank(sign: &str) -> u8 {
 /// After an error, skips to the comma or bracket that ends the item.
 fn skip_item(input: &mut Input<'_>, close: &str) {
     let mut depth = 0_usize;
-    while peek(input).kind != Kind::End && !begins_clause(input) {
+    while peek(input).kind != TokenKind::End && !begins_clause(input) {
         match peek(input).kind {
-            Kind::Sign(",") if depth == 0 => return,
-            Kind::Sign(sign) if depth == 0 && rank(sign) >= rank(close) => return,
-            Kind::Sign("(" | "[" | "{") => depth += 1,
-            Kind::Sign(")" | "]" | "}") => depth = depth.saturating_sub(1),
+            TokenKind::Sign(",") if depth == 0 => return,
+            TokenKind::Sign(sign) if depth == 0 && rank(sign) >= rank(close) => return,
+            TokenKind::Sign("(" | "[" | "{") => depth += 1,
+            TokenKind::Sign(")" | "]" | "}") => depth = depth.saturating_sub(1),
             _ => {}
         }
         next(input);

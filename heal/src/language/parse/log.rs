@@ -5,7 +5,7 @@ use super::comment::commented;
 use super::expression::{attribute, expression};
 use super::input::*;
 use crate::language::ast::{Log, LogCondition, LogReport, Quantity};
-use crate::language::lex::Kind;
+use crate::language::lex::TokenKind;
 use crate::language::problem::{Problem, shown};
 use crate::language::span::At;
 use winnow::Parser;
@@ -35,7 +35,7 @@ pub(super) fn log(input: &mut Input<'_>) -> Parsed<Block<Log>> {
 
 fn clause(input: &mut Input<'_>, log: &mut Log) -> Parsed<()> {
     let start = index(input);
-    let Kind::Word(keyword) = peek(input).kind else {
+    let TokenKind::Word(keyword) = peek(input).kind else {
         return Err(expected_word(input, "a clause of the log rule", &CLAUSES));
     };
     let span = next(input).span;
@@ -91,7 +91,7 @@ fn clause(input: &mut Input<'_>, log: &mut Log) -> Parsed<()> {
 /// Parses `took > 10s` or `after "retry=3" within 30s`.
 fn condition(input: &mut Input<'_>) -> Parsed<LogCondition> {
     let behind = input.state.tokens.get(index(input) + 1).map(|token| &token.kind);
-    if at_word(input, "after") && matches!(behind, Some(Kind::Text(_))) {
+    if at_word(input, "after") && matches!(behind, Some(TokenKind::Text(_))) {
         next(input);
         let pattern = text("a regular expression in quotes").parse_next(input)?;
         word("within").parse_next(input)?;
@@ -101,15 +101,15 @@ fn condition(input: &mut Input<'_>) -> Parsed<LogCondition> {
     let operator = operator(input)?;
     let start = peek(input).span;
     let value = match &peek(input).kind {
-        Kind::Text(text) => Quantity::Text(text.clone()),
-        Kind::Duration(duration) => Quantity::Duration(*duration),
-        Kind::Size(bytes) => Quantity::Size(*bytes),
-        Kind::Number(_) | Kind::Sign("+" | "-") => {
+        TokenKind::Text(text) => Quantity::Text(text.clone()),
+        TokenKind::Duration(duration) => Quantity::Duration(*duration),
+        TokenKind::Size(bytes) => Quantity::Size(*bytes),
+        TokenKind::Number(_) | TokenKind::Sign("+" | "-") => {
             let number = number(input)?;
             let value = At::new(Quantity::Number(number.value), number.span);
             return Ok(LogCondition::Field { field, operator, value });
         }
-        Kind::Word(word) => {
+        TokenKind::Word(word) => {
             let help = format!("texts need quotes: \"{}\"", shown(word));
             return Err(helped(expected(input, "a number, a duration, a size or a text"), help));
         }

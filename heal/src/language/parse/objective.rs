@@ -4,7 +4,7 @@ use super::clauses::{clauses, once};
 use super::comment::commented;
 use super::input::*;
 use crate::language::ast::{Commented, Goal, Objective, Text};
-use crate::language::lex::Kind;
+use crate::language::lex::TokenKind;
 use crate::language::problem::Problem;
 use crate::language::span::At;
 use winnow::Parser;
@@ -13,7 +13,7 @@ const CLAUSES: [&str; 6] = ["workload", "namespace", "in", "target", "good", "to
 
 /// The clauses of the objective that have been parsed so far.
 #[derive(Default)]
-struct Parts {
+struct ObjectiveClauses {
     workload: Option<Commented<Text>>,
     namespace: Option<Commented<Text>>,
     clusters: Option<Commented<Text>>,
@@ -29,7 +29,7 @@ pub(super) fn objective(input: &mut Input<'_>) -> Parsed<Block<Objective>> {
     let span = start.to(name.span);
     let opened = sign("{").parse_next(input)?;
     let header = index(input);
-    let mut parts = Parts::default();
+    let mut parts = ObjectiveClauses::default();
     let end = clauses(input, opened, &CLAUSES, |input| clause(input, &mut parts))?;
     if input.state.problems.0.len() > reported {
         return Ok(None);
@@ -37,7 +37,7 @@ pub(super) fn objective(input: &mut Input<'_>) -> Parsed<Block<Objective>> {
     let missing = |what: &str, help: &str| {
         Failure::from(Problem::error(span, format!("this objective has no `{what}`")).help(help))
     };
-    let Parts { workload, namespace, clusters, goal, good, total } = parts;
+    let ObjectiveClauses { workload, namespace, clusters, goal, good, total } = parts;
     let workload = workload
         .ok_or_else(|| missing("workload", "say what it is about: `workload \"deploy/checkout\"`"))?;
     let namespace = namespace.ok_or_else(|| missing("namespace", "write `namespace \"shop\"`"))?;
@@ -46,7 +46,7 @@ pub(super) fn objective(input: &mut Input<'_>) -> Parsed<Block<Objective>> {
     Ok(Some((Objective { name, workload, namespace, clusters, goal, good, total, end, span }, header)))
 }
 
-fn clause(input: &mut Input<'_>, parts: &mut Parts) -> Parsed<()> {
+fn clause(input: &mut Input<'_>, parts: &mut ObjectiveClauses) -> Parsed<()> {
     let start = index(input);
     let (keyword, span) = keyword(input, "a clause of the objective", &CLAUSES)?;
     let (place, what) = match keyword {
@@ -67,8 +67,8 @@ fn clause(input: &mut Input<'_>, parts: &mut Parts) -> Parsed<()> {
 /// Parses `99.9% within 30d`.
 fn goal(input: &mut Input<'_>) -> Parsed<Goal> {
     let percent = match peek(input).kind {
-        Kind::Percent(percent) => At::new(percent, next(input).span),
-        Kind::Number(number) => {
+        TokenKind::Percent(percent) => At::new(percent, next(input).span),
+        TokenKind::Number(number) => {
             return Err(helped(expected(input, "a percentage"), format!("write `{number}%`")));
         }
         _ => return Err(expected(input, "a percentage such as `99.9%`")),

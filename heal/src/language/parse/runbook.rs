@@ -8,7 +8,7 @@ use crate::language::ast::{
     Commented, List, Text,
     runbook::{Clause, Runbook, Statement},
 };
-use crate::language::lex::Kind;
+use crate::language::lex::TokenKind;
 use crate::language::problem::Problem;
 use crate::language::span::At;
 use actions::runbook::Accepts;
@@ -28,7 +28,7 @@ pub(super) fn runbook(input: &mut Input<'_>) -> Parsed<Block<Runbook>> {
     let mut clauses = Vec::new();
     let mut then = None;
     while !at_sign(input, "}") {
-        if peek(input).kind == Kind::End || begins_rule(input) {
+        if peek(input).kind == TokenKind::End || begins_rule(input) {
             return Err(unclosed(input, "{", "}", opened));
         }
         let first = index(input);
@@ -40,7 +40,7 @@ pub(super) fn runbook(input: &mut Input<'_>) -> Parsed<Block<Runbook>> {
             report(input, failure);
             skip_clause(input, first, |input, depth| {
                 let token = peek(input);
-                let is_clause = matches!(token.kind, Kind::Word(word) if CLAUSES.contains(&word));
+                let is_clause = matches!(token.kind, TokenKind::Word(word) if CLAUSES.contains(&word));
                 begins_rule(input) || depth == 0 && token.indent.is_some() && is_clause && !is_named(input)
             });
         }
@@ -151,7 +151,7 @@ fn statements(input: &mut Input<'_>, open: &'static str, close: &'static str) ->
 
 fn statement(input: &mut Input<'_>) -> Parsed<Statement> {
     let start = peek(input).span;
-    let Kind::Word(keyword) = peek(input).kind else {
+    let TokenKind::Word(keyword) = peek(input).kind else {
         return Err(expected(input, "a step such as `restart(workload)`"));
     };
     match keyword {

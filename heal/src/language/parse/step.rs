@@ -2,7 +2,7 @@
 
 use super::{input::*, list::list};
 use crate::language::ast::{Argument, Call, Given, Step, Subject};
-use crate::language::lex::Kind;
+use crate::language::lex::TokenKind;
 use crate::language::problem::shown;
 use crate::language::span::At;
 use winnow::Parser;
@@ -17,7 +17,7 @@ pub(super) fn step(input: &mut Input<'_>) -> Parsed<Step> {
     let action = any_word("a step such as `restart(workload)`").parse_next(input)?;
     if !at_sign(input, "(") {
         let help = match peek(input).kind {
-            Kind::Sign("-") => "names use `_` between words: `set_image`".to_string(),
+            TokenKind::Sign("-") => "names use `_` between words: `set_image`".to_string(),
             _ => format!("add the target: `{}(workload)`", shown(&action.value)),
         };
         return Err(helped(expected(input, "`(`"), help));
@@ -42,15 +42,17 @@ fn argument(input: &mut Input<'_>) -> Parsed<Argument> {
 fn given(input: &mut Input<'_>) -> Parsed<At<Given>> {
     let start = peek(input).span;
     Ok(match &peek(input).kind {
-        Kind::Text(text) => At::new(Given::Text(text.clone()), next(input).span),
-        Kind::Duration(duration) => At::new(Given::Duration(*duration), next(input).span),
-        Kind::Number(number) => At::new(Given::Number(*number), next(input).span),
-        Kind::Sign("+" | "-") => {
+        TokenKind::Text(text) => At::new(Given::Text(text.clone()), next(input).span),
+        TokenKind::Duration(duration) => At::new(Given::Duration(*duration), next(input).span),
+        TokenKind::Number(number) => At::new(Given::Number(*number), next(input).span),
+        TokenKind::Sign("+" | "-") => {
             let number = number(input)?;
             At::new(Given::Change(number.value), start.to(number.span))
         }
-        Kind::Word(word @ ("true" | "false")) => At::new(Given::Switch(*word == "true"), next(input).span),
-        Kind::Word(word) => match Subject::from_word(word) {
+        TokenKind::Word(word @ ("true" | "false")) => {
+            At::new(Given::Switch(*word == "true"), next(input).span)
+        }
+        TokenKind::Word(word) => match Subject::from_word(word) {
             Some(subject) => At::new(Given::Subject(subject), next(input).span),
             None => {
                 let Failure(problem) = expected_word(input, "a value", &["workload", "pod", "node"]);

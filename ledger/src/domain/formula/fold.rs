@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 /// The names and values that are known while a formula is simplified.
 #[derive(Clone, Copy)]
-struct Known<'a> {
+struct Bindings<'a> {
     names: &'a dyn Fn(&str) -> Option<Meaning>,
     live: &'a LiveValues,
     /// Whether to fail if a read has no value. Otherwise the read stays in the formula.
@@ -19,18 +19,18 @@ impl Formula {
     /// Replaces names, and computes the parts that do not depend on the cluster. Errors are
     /// readable.
     pub fn fold(&self, names: &dyn Fn(&str) -> Option<Meaning>) -> Result<Formula, String> {
-        self.reduce(Known { names, live: &LiveValues::new(), is_complete: false })
+        self.reduce(Bindings { names, live: &LiveValues::new(), is_complete: false })
     }
 
     /// Replaces reads whose values are known, and keeps the others. Call `fold` first.
     pub fn with_known(&self, live: &LiveValues) -> Result<Formula, String> {
-        self.reduce(Known { names: &|_| None, live, is_complete: false })
+        self.reduce(Bindings { names: &|_| None, live, is_complete: false })
     }
 
     /// Computes the value of a folded formula. Fails if a read has no value or types do not match,
     /// so that neither can count as true.
     pub fn value(&self, live: &LiveValues) -> Result<Value, String> {
-        match self.reduce(Known { names: &|_| None, live, is_complete: true })? {
+        match self.reduce(Bindings { names: &|_| None, live, is_complete: true })? {
             Formula::Value(value) => Ok(value),
             other => Err(format!("{other} has no value")),
         }
@@ -53,7 +53,7 @@ impl Formula {
         }
     }
 
-    fn reduce(&self, known: Known<'_>) -> Result<Formula, String> {
+    fn reduce(&self, known: Bindings<'_>) -> Result<Formula, String> {
         Ok(match self {
             Formula::Secret(value) if known.is_complete => Formula::Value(value.clone()),
             Formula::Value(_) | Formula::Secret(_) => self.clone(),

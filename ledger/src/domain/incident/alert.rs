@@ -140,7 +140,7 @@ impl Alert {
     }
 
     /// Ends flapping if the state has not changed for a while. Pass the returned change to
-    /// [`file`](super::file), as if an event had caused it.
+    /// [`super::assign_to_incident`], as if an event had caused it.
     pub fn settle(mut self, now: Timestamp) -> (Alert, Option<Change>) {
         let quiet = self.turns.last().is_none_or(|last| now.duration_since(*last) >= CALM);
         if !self.flapping || !quiet {

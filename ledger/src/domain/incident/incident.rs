@@ -228,7 +228,7 @@ impl Incident {
 /// `open` is the open incident of the alert, or else of its group. A new incident gets the id
 /// `fresh`. Store both results in the same transaction, otherwise a change could count twice or not
 /// at all.
-pub fn file(
+pub fn assign_to_incident(
     alert: Alert,
     change: Change,
     open: Option<Incident>,

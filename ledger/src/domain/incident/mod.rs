@@ -35,7 +35,7 @@ pub use brake::{Attempt, Brake, Braked};
 pub use course::{Course, Next, Proposed, StepEnd, Task, VerifyClause};
 pub use group::Group;
 pub use handling::{Handling, Metric, Seen};
-pub use incident::{End, Healing, HealingResult, Incident, Times, file};
+pub use incident::{End, Healing, HealingResult, Incident, Times, assign_to_incident};
 pub use refusal::Refusal;
 pub use silence::{LONGEST_SILENCE, Matcher, Silence};
 pub use storm::{Load, STORM_INCIDENTS, Storm, Turn};

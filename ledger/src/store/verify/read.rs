@@ -71,11 +71,11 @@ async fn begin(options: &PgConnectOptions) -> Result<PgConnection> {
 }
 
 /// Reads and parses rows in a background task, a few batches ahead.
-pub(super) struct Reader<T> {
+pub(super) struct RowReader<T> {
     batches: mpsc::Receiver<Result<Vec<T>>>,
 }
 
-impl<T: Send + 'static> Reader<T> {
+impl<T: Send + 'static> RowReader<T> {
     /// Returns the next batch, or `None` at the end of the stream.
     pub async fn next(&mut self) -> Result<Option<Vec<T>>> {
         self.batches.recv().await.transpose()
@@ -87,7 +87,7 @@ impl<T: Send + 'static> Reader<T> {
         select: String,
         size: fn(&T) -> usize,
         mut parse: impl FnMut(&[Option<&[u8]>]) -> Option<T> + Send + 'static,
-    ) -> Reader<T> {
+    ) -> RowReader<T> {
         const FULL: usize = 2_000;
         let (sender, batches) = mpsc::channel(4);
         tokio::spawn(async move {
@@ -119,19 +119,19 @@ impl<T: Send + 'static> Reader<T> {
                 let _ = sender.send(Err(error)).await;
             }
         });
-        Reader { batches }
+        RowReader { batches }
     }
 }
 
-impl Reader<Leaf> {
-    pub async fn entries(snapshots: &Snapshots) -> Result<Reader<Leaf>> {
+impl RowReader<Leaf> {
+    pub async fn entries(snapshots: &Snapshots) -> Result<RowReader<Leaf>> {
         let conn = snapshots.join().await?;
         let mut buffer = Vec::new();
         let select = format!(
             "select id, at, kind, actor, request, body, {} from entry order by id",
             snapshots.unsealed
         );
-        Ok(Reader::start(
+        Ok(RowReader::start(
             conn,
             select,
             |_| 1,
@@ -148,10 +148,10 @@ impl Reader<Leaf> {
     }
 }
 
-impl Reader<Seal> {
-    pub fn seals(conn: PgConnection) -> Reader<Seal> {
+impl RowReader<Seal> {
+    pub fn seals(conn: PgConnection) -> RowReader<Seal> {
         let select = "select first_seq, last_seq, prev_hash, entry_id, hash from seal order by last_seq";
-        Reader::start(
+        RowReader::start(
             conn,
             select.into(),
             |seal| seal.ids.len().max(16),

@@ -4,7 +4,7 @@
 use super::found::{Fault, Verified};
 use super::read::Snapshots;
 use crate::store::rows::read;
-use crate::store::signed::Approval;
+use crate::store::signed::SignedApproval;
 use crate::{Ledger, RequestId, RequestState, Result, RunId, Verdict, sql};
 use futures::TryStreamExt;
 use jiff::Timestamp;
@@ -126,7 +126,11 @@ impl Ledger {
             // stored.
             for run in runs.iter().filter(|run| run.revision == request.revision) {
                 let start_by = run.start_by.unwrap_or(Timestamp::MIN);
-                if !self.keys.verify("approval", &Approval::new(&request, run.id, start_by), &run.approval) {
+                if !self.keys.verify(
+                    "approval",
+                    &SignedApproval::new(&request, run.id, start_by),
+                    &run.approval,
+                ) {
                     fault(format!("nobody approved its run {}", run.id));
                 }
             }

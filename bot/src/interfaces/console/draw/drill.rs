@@ -7,7 +7,7 @@ use super::{
 use crate::{
     cards::visible,
     interfaces::console::viewer::Viewer,
-    workers::drill::{Outcome, Report},
+    workers::drill::{DrillOutcome, Report},
 };
 use ledger::Request;
 use maud::{Markup, PreEscaped, html};
@@ -69,14 +69,14 @@ fn length(seconds: f64) -> String {
     format!("{:.1} s", seconds.max(0.0))
 }
 
-fn pill(outcome: Outcome) -> Markup {
+fn pill(outcome: DrillOutcome) -> Markup {
     let (tone, words) = match outcome {
-        Outcome::UnderWay => ("working", "Running"),
-        Outcome::Healed => ("good", "Healed"),
-        Outcome::Mended => ("neutral", "Resolved"),
-        Outcome::GivenBack => ("bad", "Not healed"),
-        Outcome::CalledOff => ("neutral", "Cancelled"),
-        Outcome::Failed => ("urgent", "Failed"),
+        DrillOutcome::UnderWay => ("working", "Running"),
+        DrillOutcome::Healed => ("good", "Healed"),
+        DrillOutcome::Mended => ("neutral", "Resolved"),
+        DrillOutcome::GivenBack => ("bad", "Not healed"),
+        DrillOutcome::CalledOff => ("neutral", "Cancelled"),
+        DrillOutcome::Failed => ("urgent", "Failed"),
     };
     html! { span class={ "pill tone-" (tone) } { (words) } }
 }

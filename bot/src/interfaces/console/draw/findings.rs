@@ -6,7 +6,7 @@ use crate::cards::visible;
 use crate::interfaces::console::address;
 use actions::catalogue::action;
 use actions::inspection::{UNAPPROVED, check};
-use heal::inspection::{Checked, Findings, Found};
+use heal::inspection::{Checked, Findings, StoredFinding};
 use ledger::event::Fingerprint;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use std::collections::BTreeSet;
@@ -40,7 +40,8 @@ impl Report<'_> {
     pub fn draw(&self) -> Markup {
         let groups = || self.results.iter().flat_map(|one| &one.findings);
         let accepted = groups().flat_map(|group| group.objects.iter().map(move |one| (group, one)));
-        let accepted: Vec<(&Findings, &Found)> = accepted.filter(|(_, one)| one.accepted.is_some()).collect();
+        let accepted: Vec<(&Findings, &StoredFinding)> =
+            accepted.filter(|(_, one)| one.accepted.is_some()).collect();
         let new = self.results.iter().flat_map(Checked::new_ones).map(|one| one.id).collect();
         let solved: Vec<&Findings> = self.results.iter().flat_map(|one| &one.solved).collect();
         html! {
@@ -79,7 +80,7 @@ impl Report<'_> {
         }
     }
 
-    fn problem(&self, group: &Findings, open: &[&Found], new: &BTreeSet<Fingerprint>) -> Markup {
+    fn problem(&self, group: &Findings, open: &[&StoredFinding], new: &BTreeSet<Fingerprint>) -> Markup {
         let advice = &group.advice;
         let tone = match advice.severity {
             5.. => "urgent",
@@ -98,7 +99,7 @@ impl Report<'_> {
         }
     }
 
-    fn object(&self, group: &Findings, one: &Found, is_new: bool) -> Markup {
+    fn object(&self, group: &Findings, one: &StoredFinding, is_new: bool) -> Markup {
         let namespace = one.namespace.as_deref();
         let page = address::object(self.cluster, namespace, &one.kind, &one.name).filter(|_| self.has_links);
         html! {
@@ -121,7 +122,7 @@ impl Report<'_> {
     }
 
     /// Returns the URL of the form that accepts a finding or an unapproved change.
-    fn accept(&self, group: &Findings, one: &Found) -> String {
+    fn accept(&self, group: &Findings, one: &StoredFinding) -> String {
         match group.advice.name == UNAPPROVED {
             true => self.form("drift-accept", one),
             false => format!("/commands/inspect-accept?id={}", one.short()),
@@ -129,13 +130,13 @@ impl Report<'_> {
     }
 
     /// Returns the URL of the filled form for a command about the object.
-    fn form(&self, command: &str, one: &Found) -> String {
+    fn form(&self, command: &str, one: &StoredFinding) -> String {
         let target = format!("{}/{}", one.kind.to_lowercase(), one.name);
         address::command(command, self.cluster, one.namespace.as_deref(), &target, &[])
     }
 
     /// Returns the URL and label of the filled form that can fix a finding.
-    fn fix(&self, group: &Findings, one: &Found) -> Option<(String, String)> {
+    fn fix(&self, group: &Findings, one: &StoredFinding) -> Option<(String, String)> {
         let command = group.advice.action.as_deref()?;
         let fits = |action: &'static dyn actions::catalogue::Action| {
             action.definition().targets.kinds.contains(&one.kind.as_str())

@@ -12,7 +12,7 @@ use heal::incident::{Handling, Incident};
 use ledger::{Request, RequestId};
 use maud::{Markup, html};
 
-pub struct Home<'a> {
+pub struct HomePage<'a> {
     pub viewer: &'a Viewer,
     pub incidents: &'a [(Incident, Handling)],
     /// Requests that wait for an approval by anybody.
@@ -30,7 +30,7 @@ pub struct RunsOutIn {
     pub what: RunsOut,
 }
 
-impl Home<'_> {
+impl HomePage<'_> {
     pub fn draw(&self) -> Markup {
         page(
             "Home",

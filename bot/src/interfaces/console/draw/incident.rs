@@ -100,7 +100,7 @@ fn approved(at: Option<Timestamp>, asked: &[RequestView]) -> String {
     }
 }
 
-struct Moment {
+struct IncidentMoment {
     at: Timestamp,
     tone: &'static str,
     text: String,
@@ -108,14 +108,14 @@ struct Moment {
     after: Option<String>,
 }
 
-fn timeline(incident: &Incident, asked: &[RequestView]) -> Vec<Moment> {
+fn timeline(incident: &Incident, asked: &[RequestView]) -> Vec<IncidentMoment> {
     let needs_approval = |id: RequestId| {
         asked.iter().any(|view| view.request.id == id && view.request.state == RequestState::Awaiting)
     };
     let times = &incident.times;
     let mut all = Vec::new();
     let mut add = |at: Option<Timestamp>, tone, text: String| {
-        all.extend(at.map(|at| Moment { at, tone, text, after: None }));
+        all.extend(at.map(|at| IncidentMoment { at, tone, text, after: None }));
     };
     add(Some(times.began), "bad", "Started".into());
     add(Some(times.detected), "bad", "Detected".into());

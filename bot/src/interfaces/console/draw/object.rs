@@ -62,7 +62,7 @@ impl Object<'_> {
                     (self.happened.draw())
                     (events(self.events))
                 }
-                @if self.is_measured { (charts(&Measured::of(self.target), self.range)) }
+                @if self.is_measured { (charts(&MeasuredObject::of(self.target), self.range)) }
             },
         )
     }
@@ -159,7 +159,7 @@ pub fn events(events: &Result<Answer, String>) -> Markup {
 }
 
 /// A workload, a namespace or a cluster with metrics.
-pub struct Measured<'a> {
+pub struct MeasuredObject<'a> {
     pub cluster: &'a str,
     /// The namespace. Empty for a whole cluster.
     pub namespace: &'a str,
@@ -167,9 +167,9 @@ pub struct Measured<'a> {
     pub target: String,
 }
 
-impl<'a> Measured<'a> {
-    pub fn of(target: &'a Target) -> Measured<'a> {
-        Measured {
+impl<'a> MeasuredObject<'a> {
+    pub fn of(target: &'a Target) -> MeasuredObject<'a> {
+        MeasuredObject {
             cluster: &target.cluster,
             namespace: target.namespace.as_deref().unwrap_or(&target.name),
             target: format!("{}/{}", target.kind.to_ascii_lowercase(), target.name),
@@ -186,7 +186,7 @@ impl<'a> Measured<'a> {
 
 /// Draws charts of the usage in a selectable period, and of the forecast. The forecast of a cluster
 /// has its own command, `nodes forecast`.
-pub fn charts(of: &Measured<'_>, range: Option<&str>) -> Markup {
+pub fn charts(of: &MeasuredObject<'_>, range: Option<&str>) -> Markup {
     let range = range.filter(|range| RANGES.contains(range)).unwrap_or("6h");
     html! {
         section aria-labelledby="usage" {

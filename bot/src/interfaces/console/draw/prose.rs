@@ -13,11 +13,11 @@ pub fn prose(text: &str) -> Markup {
                 Piece::Code(command) => code { (command) },
                 Piece::Words(words) => @for part in parts(words) {
                     @match part {
-                        Part::Text(text) => (text),
+                        TextPart::Text(text) => (text),
                         // Show the URL as the text of the link, so that readers see where it leads.
-                        Part::Link(address) => a href=(address) target="_blank" rel="noopener noreferrer nofollow" { (address) },
-                        Part::Time(at) => (time(at)),
-                        Part::Id(id) => code.id data-copy { (id) },
+                        TextPart::Link(address) => a href=(address) target="_blank" rel="noopener noreferrer nofollow" { (address) },
+                        TextPart::Time(at) => (time(at)),
+                        TextPart::Id(id) => code.id data-copy { (id) },
                     }
                 },
             }
@@ -26,7 +26,7 @@ pub fn prose(text: &str) -> Markup {
 }
 
 #[derive(Debug, PartialEq)]
-enum Part<'a> {
+enum TextPart<'a> {
     Text(&'a str),
     Link(&'a str),
     Time(Timestamp),
@@ -34,14 +34,14 @@ enum Part<'a> {
     Id(&'a str),
 }
 
-fn parts(text: &str) -> Vec<Part<'_>> {
+fn parts(text: &str) -> Vec<TextPart<'_>> {
     let mut parts = Vec::new();
     let (mut begin, mut at) = (0, 0);
     while at < text.len() {
         let rest = &text[at..];
-        let time = time_at(rest).map(|(at, length)| (Part::Time(at), length));
+        let time = time_at(rest).map(|(at, length)| (TextPart::Time(at), length));
         if let Some((part, length)) = time.or_else(|| link_at(rest)).or_else(|| id_at(rest)) {
-            parts.extend([Part::Text(&text[begin..at]), part]);
+            parts.extend([TextPart::Text(&text[begin..at]), part]);
             at += length;
             begin = at;
         } else {
@@ -50,8 +50,8 @@ fn parts(text: &str) -> Vec<Part<'_>> {
             at += word + rest[word..].chars().next().map_or(0, char::len_utf8);
         }
     }
-    parts.push(Part::Text(&text[begin..]));
-    parts.retain(|part| *part != Part::Text(""));
+    parts.push(TextPart::Text(&text[begin..]));
+    parts.retain(|part| *part != TextPart::Text(""));
     parts
 }
 
@@ -59,28 +59,28 @@ fn is_in_word(c: char) -> bool {
     c.is_alphanumeric() || "-_/:.=@".contains(c)
 }
 
-fn link_at(text: &str) -> Option<(Part<'_>, usize)> {
+fn link_at(text: &str) -> Option<(TextPart<'_>, usize)> {
     let is_web = text.starts_with("https://") || text.starts_with("http://");
     let word = text.split_whitespace().next().filter(|_| is_web)?;
     let address = word.trim_end_matches(['.', ',', ';', ':', '!', '?', ')', ']', '"', '\'']);
     // Accept only ASCII, because other letters can imitate a known URL.
     let is_plain = address.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>\"'`\\{}|^".contains(&byte));
     let has_host = address.split_once("://").is_some_and(|(_, rest)| !rest.is_empty());
-    (is_plain && has_host).then_some((Part::Link(address), address.len()))
+    (is_plain && has_host).then_some((TextPart::Link(address), address.len()))
 }
 
-fn id_at(text: &str) -> Option<(Part<'_>, usize)> {
+fn id_at(text: &str) -> Option<(TextPart<'_>, usize)> {
     let word = &text[..text.find(|c: char| !is_in_word(c)).unwrap_or(text.len())];
     let word = word.trim_end_matches(['.', ':']);
     let is_short = word.len() == 8 && word.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     let is_long = word.len() == 36 && word.parse::<uuid::Uuid>().is_ok();
-    (is_short || is_long).then_some((Part::Id(word), word.len()))
+    (is_short || is_long).then_some((TextPart::Id(word), word.len()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Part::{Id, Link, Text};
+    use TextPart::{Id, Link, Text};
     use proptest::prelude::*;
 
     #[test]
@@ -94,7 +94,7 @@ mod tests {
                 Text(": see "),
                 Link("https://wiki.example/a?b=1#c"),
                 Text(". Since "),
-                Part::Time(at),
+                TextPart::Time(at),
                 Text(", ok"),
             ]
         );
@@ -115,7 +115,7 @@ mod tests {
         fn no_text_is_lost(text in "(https?://|[a-f0-9]{8}|[ a-z.(ö)]|2026-11-21 09:05:01 UTC){0,9}") {
             let back: String = parts(&text).iter().map(|part| match part {
                 Text(text) | Link(text) | Id(text) => text.to_string(),
-                Part::Time(at) => at.strftime("%Y-%m-%d %H:%M:%S UTC").to_string(),
+                TextPart::Time(at) => at.strftime("%Y-%m-%d %H:%M:%S UTC").to_string(),
             }).collect();
             prop_assert_eq!(back, text);
         }

@@ -7,7 +7,7 @@ use super::prose::prose;
 use crate::cards::visible;
 use crate::interfaces::console::address;
 use crate::interfaces::console::viewer::Viewer;
-use crate::releases::{self, Found, Releases};
+use crate::releases::{self, InstalledRelease, Releases};
 use actions::cluster::Cluster;
 use actions::helm::{Revision, only_source};
 use ledger::KnownObject;
@@ -105,7 +105,7 @@ pub fn one(viewer: &Viewer, namespace: &str, name: &str, all: &Releases, forms: 
     )
 }
 
-fn on_cluster(found: &Found, forms: &Forms) -> Markup {
+fn on_cluster(found: &InstalledRelease, forms: &Forms) -> Markup {
     let (newest, cluster) = (&found.history[0], found.cluster.name());
     let form =
         |command: &str| address::command(command, cluster, Some(&newest.namespace), &newest.release, &[]);
@@ -143,7 +143,7 @@ fn on_cluster(found: &Found, forms: &Forms) -> Markup {
 }
 
 /// Returns the URL of the form that upgrades a release, first in one cluster and then in others.
-fn upgrade(first: &Found, then: &[Found]) -> String {
+fn upgrade(first: &InstalledRelease, then: &[InstalledRelease]) -> String {
     let newest = &first.history[0];
     let chart = first.content.as_ref().and_then(|content| content.chart.metadata["name"].as_str());
     let chart = chart.and_then(only_source).unwrap_or_default();

@@ -70,7 +70,7 @@ pub fn request(
                 h2 id="asked" { "Request" }
                 dl.facts {
                     div { dt { "Command" } dd { code { (visible::line(&request.ask.line)) } } }
-                    @if let Some(page) = object_page(&request.plan.target) {
+                    @if let Some(page) = address::target(&request.plan.target) {
                         div { dt { "Target" } dd { a href=(page) { (visible::line(&request.plan.target.name)) } } }
                     }
                     div { dt { "Requested by" } dd { (visible::line(&request.ask.person.0)) " (" (request.ask.actor) ")" } }
@@ -95,10 +95,6 @@ pub fn request(
             }
         }
     }
-}
-
-fn object_page(target: &Target) -> Option<String> {
-    address::object(&target.cluster, target.namespace.as_deref(), &target.kind, &target.name)
 }
 
 fn trace(id: RequestId, telemetry: &Telemetry) -> Markup {
@@ -134,16 +130,16 @@ fn decision(decision: &Decision) -> String {
     }
 }
 
-struct Moment {
+struct RequestMoment {
     at: Timestamp,
     tone: &'static str,
     text: String,
     more: Option<String>,
 }
 
-fn timeline(view: &RequestView) -> Vec<Moment> {
+fn timeline(view: &RequestView) -> Vec<RequestMoment> {
     let request = &view.request;
-    let mut all = vec![Moment {
+    let mut all = vec![RequestMoment {
         at: request.created_at,
         tone: "neutral",
         text: format!("{} requested this change", request.ask.person),
@@ -152,14 +148,14 @@ fn timeline(view: &RequestView) -> Vec<Moment> {
     if request.revision > 1 {
         let text =
             "The target had changed, so Petrel made a new plan. Earlier approvals no longer count.".into();
-        all.push(Moment { at: request.created_at, tone: "waiting", text, more: None });
+        all.push(RequestMoment { at: request.created_at, tone: "waiting", text, more: None });
     }
     for vote in &view.votes {
         let (tone, verb) = match vote.verdict {
             Verdict::Approve => ("good", "approved"),
             Verdict::Deny => ("bad", "denied"),
         };
-        all.push(Moment {
+        all.push(RequestMoment {
             at: vote.at,
             tone,
             text: format!("{} {verb}", vote.person),
@@ -170,7 +166,7 @@ fn timeline(view: &RequestView) -> Vec<Moment> {
         if let Some(at) = run.started_at {
             let more =
                 (run.attempt > 1).then(|| format!("Another worker continued; attempt {}", run.attempt));
-            all.push(Moment { at, tone: "working", text: "Started".into(), more });
+            all.push(RequestMoment { at, tone: "working", text: "Started".into(), more });
         }
         for step in &view.steps {
             let (tone, word) = match step.state {
@@ -183,16 +179,21 @@ fn timeline(view: &RequestView) -> Vec<Moment> {
             let at = step.ended_at.unwrap_or(step.intended_at);
             let said = |field: &str| step.outcome.as_ref()?.get(field)?.as_str().map(str::to_string);
             let more = said("why").or_else(|| said("output"));
-            all.push(Moment { at, tone, text: format!("{}: {word}", draw::step(&request.plan, step)), more });
+            all.push(RequestMoment {
+                at,
+                tone,
+                text: format!("{}: {word}", draw::step(&request.plan, step)),
+                more,
+            });
         }
     }
     all.sort_by_key(|moment| moment.at);
     if request.state.is_final() {
         let (tone, text) = (tone(draw::request_tone(request)), state_words(request.state).to_string());
-        all.push(Moment { at: request.updated_at, tone, text, more: request.note.clone() });
+        all.push(RequestMoment { at: request.updated_at, tone, text, more: request.note.clone() });
     } else if let Some(by) = &request.cancel {
         let text = format!("Cancelled by {}. It stops at the next safe point.", identity(by));
-        all.push(Moment { at: request.updated_at, tone: "waiting", text, more: None });
+        all.push(RequestMoment { at: request.updated_at, tone: "waiting", text, more: None });
     }
     all
 }

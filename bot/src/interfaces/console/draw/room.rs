@@ -11,7 +11,7 @@ use maud::{Markup, html};
 use uuid::Uuid;
 
 #[derive(Debug)]
-pub struct Room<'a> {
+pub struct RoomPage<'a> {
     pub viewer: &'a Viewer,
     pub room: &'a str,
     /// The default cluster, for commands without `-c`.
@@ -35,7 +35,7 @@ pub struct Room<'a> {
     pub since: Timestamp,
 }
 
-impl Room<'_> {
+impl RoomPage<'_> {
     pub fn draw(&self) -> Markup {
         page(
             &format!("#{}", self.room),

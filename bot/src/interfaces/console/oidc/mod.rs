@@ -60,13 +60,13 @@ const NONE: Problem = Problem::NotFound("This Petrel has no identity provider.")
 pub(super) type Known = Cache<(), Result<Provider, String>>;
 
 /// An attempt to sign in. The provider and the page see only hashes of its secret.
-struct Attempt {
+struct SignInAttempt {
     secret: String,
     /// The path that the person wanted to open.
     to: String,
 }
 
-impl Attempt {
+impl SignInAttempt {
     fn derive(&self, purpose: &str) -> String {
         URL_SAFE_NO_PAD.encode(Sha256::digest(format!("{purpose} {}", self.secret)))
     }
@@ -78,14 +78,14 @@ impl Attempt {
     /// Returns the cookie of an attempt. Uses `SameSite=Lax`, because the browser returns from
     /// another site.
     fn cookie(app: &App, value: &str, seconds: i64) -> String {
-        let (name, secure) = (Attempt::cookie_name(app), if is_https(app) { "; Secure" } else { "" });
+        let (name, secure) = (SignInAttempt::cookie_name(app), if is_https(app) { "; Secure" } else { "" });
         format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}")
     }
 
-    fn read(app: &App, headers: &HeaderMap) -> Option<Attempt> {
-        let (secret, to) = cookie_value(headers, Attempt::cookie_name(app))?.split_once('.')?;
+    fn read(app: &App, headers: &HeaderMap) -> Option<SignInAttempt> {
+        let (secret, to) = cookie_value(headers, SignInAttempt::cookie_name(app))?.split_once('.')?;
         let to = String::from_utf8(hex::decode(to).ok()?).ok()?;
-        Some(Attempt { secret: secret.into(), to: onward(Some(&to)).into() })
+        Some(SignInAttempt { secret: secret.into(), to: onward(Some(&to)).into() })
     }
 }
 
@@ -107,7 +107,7 @@ pub(super) async fn begin(
         Ok(provider) => provider,
         Err(why) => return Ok(failed(&app, to, &why)),
     };
-    let attempt = Attempt { secret: hex::encode(rand::random::<[u8; 32]>()), to: to.into() };
+    let attempt = SignInAttempt { secret: hex::encode(rand::random::<[u8; 32]>()), to: to.into() };
     let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(attempt.derive("verifier")));
     let query = address::query([
         ("response_type", "code"),
@@ -121,7 +121,7 @@ pub(super) async fn begin(
     ]);
     let first = if provider.authorization_endpoint.contains('?') { '&' } else { '?' };
     let value = format!("{}.{}", attempt.secret, hex::encode(&attempt.to));
-    let cookie = Attempt::cookie(&app, &value, ATTEMPT_LASTS);
+    let cookie = SignInAttempt::cookie(&app, &value, ATTEMPT_LASTS);
     let there = Redirect::to(&format!("{}{first}{query}", provider.authorization_endpoint));
     Ok(([(SET_COOKIE, cookie)], there).into_response())
 }
@@ -142,7 +142,7 @@ pub async fn check(config: &Config) -> Vec<Checked> {
 
 /// Query parameters that the provider adds to the redirect.
 #[derive(Deserialize)]
-pub(super) struct Answer {
+pub(super) struct RedirectQuery {
     code: Option<String>,
     state: Option<String>,
     iss: Option<String>,
@@ -157,10 +157,10 @@ pub(super) async fn done(
     current: Result<Holder, Problem>,
     ClientAddress(client): ClientAddress,
     headers: HeaderMap,
-    Query(answer): Query<Answer>,
+    Query(answer): Query<RedirectQuery>,
 ) -> Result<Response, Problem> {
     let (oidc, provider) = known(&app, &all).await?;
-    let attempt = Attempt::read(&app, &headers);
+    let attempt = SignInAttempt::read(&app, &headers);
     let state = answer.state.unwrap_or_default();
     let attempt = attempt.filter(|attempt| attempt.derive("state").as_bytes().ct_eq(state.as_bytes()).into());
     let Some(attempt) = attempt else {
@@ -204,7 +204,7 @@ pub(super) async fn done(
     let from = json!({ "address": client.to_string(), "groups": groups });
     app.ledger.record("sign_in.accepted", actor.as_str(), None, &from, now).await?;
     let cookie = session::begin_provided(&app, actor, groups, now).await?;
-    let cookies = AppendHeaders([(SET_COOKIE, cookie), (SET_COOKIE, Attempt::cookie(&app, "", 0))]);
+    let cookies = AppendHeaders([(SET_COOKIE, cookie), (SET_COOKIE, SignInAttempt::cookie(&app, "", 0))]);
     Ok((cookies, layout::hop(&attempt.to)).into_response())
 }
 

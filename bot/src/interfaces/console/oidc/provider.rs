@@ -1,6 +1,6 @@
 //! Calls the identity provider for its description, its tokens and its claims about a person.
 
-use super::token::{Expected, KeySet, verify};
+use super::token::{KeySet, RequiredClaims, verify};
 use crate::config::Oidc;
 use actions::{json, webhook::send};
 use jiff::Timestamp;
@@ -90,7 +90,8 @@ impl Provider {
         let tokens: Tokens = read(request.form(&form)).await?;
         // Do not cache the keys, because providers replace them.
         let keys: KeySet = read(http.get(&self.jwks_uri)).await?;
-        let expected = Expected { issuer: &self.issuer, client_id: &oidc.client_id, nonce: exchange.nonce };
+        let expected =
+            RequiredClaims { issuer: &self.issuer, client_id: &oidc.client_id, nonce: exchange.nonce };
         let claims = verify(&tokens.id_token, &keys, &expected, now);
         let mut claims = claims.map_err(|why| format!("its ID token cannot be used: {why}"))?;
         let is_complete =

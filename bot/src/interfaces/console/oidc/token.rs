@@ -37,7 +37,7 @@ struct Header {
 }
 
 /// The values that an ID token must contain.
-pub struct Expected<'a> {
+pub struct RequiredClaims<'a> {
     pub issuer: &'a str,
     pub client_id: &'a str,
     pub nonce: &'a str,
@@ -47,7 +47,7 @@ pub struct Expected<'a> {
 pub fn verify(
     token: &str,
     keys: &KeySet,
-    expected: &Expected<'_>,
+    expected: &RequiredClaims<'_>,
     now: Timestamp,
 ) -> Result<Map<String, Value>, &'static str> {
     let (message, signature) = token.rsplit_once('.').ok_or("it is not a token")?;
@@ -142,7 +142,7 @@ mod tests {
             {"kty": "EC", "kid": "new", "crv": "P-256", "x": number(&point[1..33]), "y": number(&point[33..])},
         ]});
         let keys: KeySet = serde_json::from_value(keys).unwrap();
-        let expected = Expected { issuer: "https://id.example.org", client_id: "petrel", nonce: "n" };
+        let expected = RequiredClaims { issuer: "https://id.example.org", client_id: "petrel", nonce: "n" };
         let good = json!({
             "iss": "https://id.example.org", "aud": "petrel", "sub": "1", "nonce": "n", "exp": NOW + 60, "iat": NOW,
         });

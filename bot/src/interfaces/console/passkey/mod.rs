@@ -108,7 +108,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Marku
 }
 
 #[derive(Deserialize)]
-pub(super) struct Add {
+pub(super) struct NewPasskeyForm {
     new_id: String,
     new_client_data: String,
     new_authenticator: String,
@@ -121,7 +121,7 @@ pub(super) struct Add {
 pub(super) async fn add(
     State(app): State<App>,
     headers: HeaderMap,
-    Signed(viewer, add): Signed<Add>,
+    Signed(viewer, add): Signed<NewPasskeyForm>,
 ) -> Result<Redirect, Problem> {
     let (person, console) = (viewer.who().person, console(&app, &headers)?);
     let count = app.ledger.passkeys(&person).await?.len();
@@ -180,7 +180,7 @@ pub(super) async fn question(
 }
 
 #[derive(Deserialize)]
-pub(super) struct Approval {
+pub(super) struct PasskeyApproval {
     digest: String,
     typed: Option<String>,
     #[serde(flatten)]
@@ -192,7 +192,7 @@ pub(super) async fn approve(
     State(app): State<App>,
     Path(id): Path<String>,
     headers: HeaderMap,
-    Signed(viewer, form): Signed<Approval>,
+    Signed(viewer, form): Signed<PasskeyApproval>,
 ) -> Result<Redirect, Problem> {
     let request = readable(&app, &viewer, &id).await?.request;
     let digest = form.digest.parse().map_err(|_| Problem::Bad("The form has no valid plan.".into()))?;
