@@ -3,7 +3,7 @@
 
 use super::definition::RELEASE;
 use super::helm_impact::{
-    Hooked, Objects, changes, check_hooks, differences, hooked, hooks, impact, is_shown, without_values,
+    Hooked, Objects, changes, check_hooks, differences, hidden_copies, hooked, hooks, impact, is_shown,
 };
 use super::prelude::*;
 use crate::helm::{self, Release, Rendered, Revision};
@@ -179,17 +179,18 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         (context.may_read)(&scope).map_err(PlanError::Invalid)?;
     }
     let changes = changes(&context, &old_objects, &new_objects).await?;
-    let shown = without_values(&old.config, &new.config);
-    let mut diff = differences(&namespace, &changes, &old.config, &new.config, &shown);
+    let copies = Secrets::of([&old.config, &new.config]);
+    let mut diff = differences(&namespace, &changes, &old.config, &new.config, &copies);
     if diff.is_empty() && old.hooks == new.hooks && action == "helm-upgrade" {
         return Err(PlanError::Nothing(format!("release {} has this chart and these values", release.name)));
     }
     hooked.retain(|one| is_shown(action, one.hook, old, new));
     check_hooks(&context, &changes, &old_hooked, &mut hooked).await?;
-    diff.push_str(&hooks(&namespace, &hooked, &shown));
+    diff.push_str(&hooks(&namespace, &hooked, &copies));
     let mut blast = Blast::default();
     let mut verify = Verify { conditions: Vec::new(), within_s: PATIENCE_S };
     impact(&context, &changes, &hooked, &mut blast, &mut verify).await?;
+    blast.notes.extend(hidden_copies(&namespace, &changes, &hooked, &copies));
     if let Some(owner) = old_objects
         .values()
         .find_map(|object| object["metadata"]["labels"]["helm.toolkit.fluxcd.io/name"].as_str())
@@ -293,7 +294,7 @@ async fn install(context: &PlanContext<'_>, release: &ObjectRef) -> Result<Relea
     let command = vec!["install".to_string()];
     let version = context.parameters["version"].as_str();
     let Rendered { release: after, chart, reads } =
-        render(context, release, &command, version, &Value::Null).await?;
+        render(context, release, &command, version, &Release::default()).await?;
     Ok(ReleaseChange {
         summary: format!("install {} as release {}", after.chart_name(), release.name),
         command,
@@ -314,8 +315,7 @@ async fn upgrade(
     let version = context.parameters["version"].as_str().or(installed);
     let command = with_force("upgrade", before);
     let trial = [&command[..], &["--reset-then-reuse-values".to_string()]].concat();
-    let Rendered { release: after, chart, reads } =
-        render(context, release, &trial, version, &before.config).await?;
+    let Rendered { release: after, chart, reads } = render(context, release, &trial, version, before).await?;
     // After a failure, Helm compares with an earlier revision.
     let reads = (before.info.status == "deployed").then_some(reads);
     let (from, to) = (before.chart_name(), after.chart_name());
@@ -356,13 +356,13 @@ fn with_force(command: &str, content: &Release) -> Vec<String> {
     std::iter::once(command).chain(force).map(String::from).collect()
 }
 
-/// Renders the chart, or returns the approved one. `old_values` are those of the release.
+/// Renders the chart, or returns the approved one. `before` is the installed release.
 async fn render(
     context: &PlanContext<'_>,
     release: &ObjectRef,
     command: &[String],
     version: Option<&str>,
-    old_values: &Value,
+    before: &Release,
 ) -> Result<Rendered> {
     if let Some(chart) = context.approved
         && let Some(release) = helm::approved_release(chart)
@@ -371,16 +371,19 @@ async fn render(
     }
     let name = context.parameters["chart"].as_str().unwrap_or_default();
     let chart = helm::fetch(context.ledger, name, version).await.map_err(PlanError::Invalid)?;
-    let mut command = command.to_vec();
+    let mut set = Vec::new();
     for (name, value) in context.parameters["set"].as_object().into_iter().flatten() {
-        command.extend(["--set".to_string(), format!("{name}={}", value.as_str().unwrap_or_default())]);
+        set.extend(["--set".to_string(), format!("{name}={}", value.as_str().unwrap_or_default())]);
     }
     let values = context.parameters["values"].as_str().unwrap_or_default();
     // The chart can write its values into an error.
-    let secrets = Secrets::of([old_values, &context.parameters["values"]]);
+    let secrets = Secrets::of([&before.config, &context.parameters["values"]]);
     let _turn = helm::turn(context.person).await.ok_or_else(busy)?;
-    let rendered = helm::render(context.cluster, release, &command, &chart, values).await;
-    rendered.map_err(|why| PlanError::Invalid(secrets.hide(&why)))
+    let rendered = async {
+        helm::protect_secrets(context.cluster, &chart, before, &set, values).await?;
+        helm::render(context.cluster, release, &[command, &set].concat(), &chart, values).await
+    };
+    rendered.await.map_err(|why| PlanError::Invalid(secrets.hide(&why)))
 }
 
 #[cfg(test)]

@@ -5,8 +5,7 @@ use super::change::{merge_patch, three_way};
 use super::prelude::*;
 use crate::cluster::ClusterError;
 use crate::helm::{self, Hook, Release};
-use crate::objects::{CHANGED, MAY_RUN, Secrets, configured, diff, diff_new, diff_removed, text};
-use crate::secret::{HIDDEN, may_run};
+use crate::objects::{Secrets, configured, diff, diff_removed, diff_with_copies, text};
 use futures::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -135,40 +134,23 @@ async fn attempt(
     Ok(Some(ObjectChange { object: object.clone(), before: live, after, body: Value::Null }))
 }
 
-/// Returns a function that hides the secrets from the values of two releases in an object.
-/// Charts can write them, for example, into a ConfigMap.
-pub fn without_values(old: &Value, new: &Value) -> impl Fn(&Value) -> Value + use<> {
-    let (known, all) = (Secrets::of([old]), Secrets::of([old, new]));
-    let is_first = old.is_null();
-    move |object| {
-        let mut object = object.clone();
-        all.replace_in(&mut object, &|secret| match known.contains(secret) {
-            false if may_run(secret) => MAY_RUN,
-            false if !is_first => CHANGED,
-            _ => HIDDEN,
-        });
-        object
-    }
-}
-
 /// Returns the diff of all objects and of the values, without secrets.
-/// `shown` comes from [`without_values`].
+/// `copies` are the secrets in the values. A chart can write them, for example, into a ConfigMap.
 pub fn differences(
     namespace: &str,
     changes: &[ObjectChange],
     old_values: &Value,
     new_values: &Value,
-    shown: &dyn Fn(&Value) -> Value,
+    copies: &Secrets,
 ) -> String {
     let values = |values: &Value| json!({"values": values});
     let mut all = section("values", &diff(&values(old_values), &values(new_values), true));
     for ObjectChange { object, before, after, .. } in changes {
         let lines = match before {
-            None => diff_new(&shown(after)),
             Some(_) if after.is_null() => {
                 diff_removed(&json!({"kind": object.kind, "metadata": {"name": object.name}}))
             }
-            Some(before) => diff(&shown(before), &shown(after), true),
+            before => diff_with_copies(before.as_ref(), after, copies),
         };
         all.push_str(&section(&label(object, Some(namespace)), &lines));
     }
@@ -176,15 +158,32 @@ pub fn differences(
 }
 
 /// Returns the complete hooks for the diff, because `helm` creates them again each time.
-pub fn hooks(namespace: &str, hooks: &[Hooked<'_>], shown: &dyn Fn(&Value) -> Value) -> String {
+pub fn hooks(namespace: &str, hooks: &[Hooked<'_>], copies: &Secrets) -> String {
     let lines = |Hooked { hook, object, document, is_foreign }: &Hooked<'_>| {
         let name = label(object, Some(namespace));
-        let new = section(&format!("hook {name}: {}", hook.events.join(", ")), &diff_new(&shown(document)));
+        let diff = diff_with_copies(None, document, copies);
+        let new = section(&format!("hook {name}: {}", hook.events.join(", ")), &diff);
         // A removed line, because approvals do not cover the notes of a plan.
         let replaced = if *is_foreign { "-# the object of another hook\n" } else { "" };
         new + replaced
     };
     hooks.iter().map(lines).collect()
+}
+
+/// Warns of objects in which only the requester's word says that a hidden text is a secret.
+pub fn hidden_copies(
+    namespace: &str,
+    changes: &[ObjectChange],
+    hooks: &[Hooked<'_>],
+    copies: &Secrets,
+) -> Option<String> {
+    let changed = changes.iter().map(|change| (&change.object, &change.after));
+    let all = changed.chain(hooks.iter().map(|hooked| (&hooked.object, &hooked.document)));
+    let with_copies = all.filter(|(_, document)| copies.are_copied_into(document));
+    let names: Vec<String> = with_copies.map(|(object, _)| label(object, Some(namespace))).collect();
+    let warning =
+        format!("the chart copies secret values into {}, so you cannot check them", names.join(", "));
+    (!names.is_empty()).then_some(warning)
 }
 
 fn section(name: &str, diff: &str) -> String {
@@ -275,7 +274,7 @@ mod tests {
             change("ConfigMap", "old", Some(json!({})), None),
         ];
         let values = json!({"level": "debug", "password": "hunter2"});
-        let text = differences("other", &changes, &Value::Null, &values, &Value::clone);
+        let text = differences("other", &changes, &Value::Null, &values, &Secrets::default());
         for part in [
             "@@ values @@",
             "+  level: debug",
@@ -286,7 +285,7 @@ mod tests {
             assert!(text.contains(part), "{part}: {text}");
         }
         assert!(!text.contains("hunter"), "{text}");
-        assert_eq!(differences("shop", &[], &Value::Null, &Value::Null, &Value::clone), "");
+        assert_eq!(differences("shop", &[], &Value::Null, &Value::Null, &Secrets::default()), "");
     }
 
     #[test]

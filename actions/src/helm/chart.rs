@@ -50,33 +50,47 @@ pub fn release(chart: &Value) -> Option<Release> {
 }
 
 /// A template that prints the manifests in the value `texts` as JSON.
-const READER: &str = r#"{"texts": [{{ range $at, $text := .Values.texts }}{{ if $at }}, {{ end }}[{{ range $at, $document := regexSplit "(?m)^---.*$" $text -1 }}{{ if $at }}, {{ end }}{{ fromYaml $document | toJson }}{{ end }}]{{ end }}]}"#;
+pub const MANIFESTS: &str = r#"{"texts": [{{ range $at, $text := .Values.texts }}{{ if $at }}, {{ end }}[{{ range $at, $document := regexSplit "(?m)^---.*$" $text -1 }}{{ if $at }}, {{ end }}{{ fromYaml $document | toJson }}{{ end }}]{{ end }}]}"#;
+/// A template that prints all values as JSON.
+pub const VALUES: &str = r#"{"values": {{ toJson .Values }}}"#;
 
-/// Returns a chart with which `helm` converts manifests to JSON.
-pub fn reader() -> std::io::Result<Vec<u8>> {
+/// Returns a chart with one template, with which `helm` converts YAML to JSON.
+pub fn reader(template: &str) -> std::io::Result<Vec<u8>> {
     pack(&[
         ("chart/Chart.yaml", json!({"apiVersion": "v2", "name": "reader", "version": "1.0.0"}).to_string()),
-        ("chart/templates/all.yaml", READER.into()),
+        ("chart/templates/all.yaml", template.into()),
     ])
 }
 
-/// Returns the manifests that a [`reader`] has printed, as JSON. Fails if one is not valid.
+/// Returns the manifests that [`MANIFESTS`] has printed, as JSON. Fails if one is not valid.
 pub fn manifests(printed: &[u8]) -> Result<Vec<String>, String> {
     #[derive(Deserialize)]
     struct Printed {
         texts: Vec<Vec<Value>>,
     }
-    let start = printed.iter().position(|byte| *byte == b'{').unwrap_or_default();
-    let printed: Printed = crate::json::read(&printed[start..])
-        .map_err(|error| format!("helm did not print manifests: {error}"))?;
-    let write = |document: &Value| match document["kind"].is_string() {
+    let printed: Printed =
+        crate::json::read(printed).map_err(|error| format!("helm did not print manifests: {error}"))?;
+    let write = |document: &Value| match has_kinds(document) {
         true => Ok(format!("---\n{}\n", exact(&cleaned(document)))),
-        false => Err("a manifest of the release is not valid YAML".to_string()),
+        false => {
+            Err("a manifest of the release is not valid YAML, or an object in it has no apiVersion or kind"
+                .to_string())
+        }
     };
     let manifest = |documents: Vec<Value>| -> Result<String, String> {
         documents.iter().filter(|document| **document != json!({})).map(write).collect()
     };
     printed.texts.into_iter().map(manifest).collect()
+}
+
+/// Returns true if a manifest and all its items name their kind.
+/// `helm` would give an item the kind of its list, and create an object that nobody has seen.
+fn has_kinds(document: &Value) -> bool {
+    let has = |field: &str| document[field].as_str().is_some_and(|text| !text.is_empty());
+    match document["items"].as_array() {
+        Some(items) => has("kind") && items.iter().all(has_kinds),
+        None => has("kind") && has("apiVersion"),
+    }
 }
 
 /// Returns a manifest without the fields that diffs leave out.

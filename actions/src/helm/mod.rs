@@ -2,7 +2,7 @@
 //!
 //! `helm` runs without credentials and without files.
 //! `helm` only reaches a local `proxy`, which forwards its calls to the API server.
-//! A crash of Petrel or `helm` leaves nothing behind.
+//! After a crash of Petrel, `helm` can no longer reach the cluster.
 //! When Petrel loses the lease of a run, the proxy refuses further changes.
 //!
 //! Petrel renders a chart once, while it plans.
@@ -14,6 +14,7 @@ mod proxy;
 mod release;
 mod run;
 mod source;
+mod values;
 
 pub(crate) use chart::{contains, release as approved_release};
 pub use health::health;
@@ -22,3 +23,4 @@ pub use release::{Release, Revision, newest, revisions};
 pub(crate) use run::{Rendered, change, normalized, render, turn};
 pub(crate) use source::fetch;
 pub use source::{Settings, Source, configure, only_source};
+pub(crate) use values::protect_secrets;

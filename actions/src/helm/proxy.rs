@@ -21,8 +21,9 @@ const LARGEST: usize = 3 << 20;
 const LARGEST_HISTORY: usize = 64 << 20;
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// Decides whether `helm` may make a call now. If not, `helm` gets the returned status.
-pub type May<'a> = &'a (dyn Fn(&Method, &str) -> Result<(), StatusCode> + Sync);
+/// Decides by method, path and body whether `helm` may make a call now. If not, `helm` gets the
+/// returned status.
+pub type May<'a> = &'a (dyn Fn(&Method, &str, &[u8]) -> Result<(), StatusCode> + Sync);
 
 /// Decides whether `helm` may use a revision of a release.
 /// Everybody who may write Secrets can replace its content at any time.
@@ -77,18 +78,19 @@ impl ApiProxy {
         let Some(path) = path.strip_prefix(&self.secret).filter(|path| path.starts_with('/')) else {
             return Ok(refusal(StatusCode::UNAUTHORIZED, "wrong address"));
         };
-        if let Err(status) = may(&parts.method, path) {
-            return Ok(refusal(status, "Petrel does not forward this call"));
-        }
         let Ok(body) = Limited::new(body, LARGEST).collect().await else {
             return Ok(refusal(StatusCode::PAYLOAD_TOO_LARGE, "the object is too large"));
         };
+        let body = body.to_bytes();
+        if let Err(status) = may(&parts.method, path, &body) {
+            return Ok(refusal(status, "Petrel does not forward this call"));
+        }
         let is_history = parts.method == Method::GET
             && (path.contains("owner%3Dhelm") || path.contains("/secrets/sh.helm.release."));
         if is_history {
             parts.headers.insert(ACCEPT, JSON);
         }
-        let answer = cluster.forward(parts.method, path, &parts.headers, body.to_bytes().to_vec()).await;
+        let answer = cluster.forward(parts.method, path, &parts.headers, body.to_vec()).await;
         Ok(match answer {
             Ok(answer) if is_history && answer.status().is_success() => checked(answer, knows).await,
             Ok(answer) => answer,

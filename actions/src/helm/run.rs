@@ -1,6 +1,6 @@
 //! Runs the program `helm`.
 
-use super::chart::{approved, archive, exact, manifests, only_values, reader, schema};
+use super::chart::{MANIFESTS, VALUES, approved, archive, exact, manifests, only_values, reader, schema};
 use super::proxy::{ApiProxy, Knows, May};
 use super::release::{REPLACES, Release};
 use super::source;
@@ -84,12 +84,12 @@ pub async fn render(
     let definitions = match command[0].as_str() {
         "install" => {
             let arguments = ["show", "crds", &path].map(String::from);
-            run(cluster, &|_, _| Err(StatusCode::NOT_FOUND), &|_| true, &arguments, RENDER_WITHIN).await?
+            run(cluster, &|_, _, _| Err(StatusCode::NOT_FOUND), &|_| true, &arguments, RENDER_WITHIN).await?
         }
         _ => Vec::new(),
     };
     let reads = AtomicUsize::new(0);
-    let may = |method: &Method, path: &str| match *method {
+    let may = |method: &Method, path: &str, _: &[u8]| match *method {
         Method::GET if chart.may_look_up || is_about_kinds(path) || is_history(path, release) => Ok(()),
         Method::GET => {
             reads.fetch_add(1, Ordering::Relaxed);
@@ -125,28 +125,53 @@ pub async fn normalized(cluster: &Cluster, mut release: Release) -> Result<Relea
     if texts.iter().map(|text| text.len()).sum::<usize>() > LARGEST_MANIFESTS {
         return Err(format!("the release has more than {} MB of manifests", LARGEST_MANIFESTS >> 20));
     }
-    let chart = reader().map_err(|error| error.to_string())?;
-    let files = [memory(&chart), memory(exact(&json!({ "texts": texts })).as_bytes())];
-    let [Ok((file, path)), Ok((values, values_path))] = files else { return Err(NO_MEMORY.into()) };
-    let arguments = ["template", "reader", &path, "--values", &values_path].map(String::from);
-    let printed =
-        run(cluster, &|_, _| Err(StatusCode::FORBIDDEN), &|_| true, &arguments, RENDER_WITHIN).await?;
-    drop((file, values));
+    let printed = convert(cluster, MANIFESTS, &[], &exact(&json!({ "texts": texts }))).await?;
     texts.into_iter().zip(manifests(&printed)?).for_each(|(text, read)| *text = read);
     Ok(release)
+}
+
+/// Returns the values of a request as `helm` reads them. Another parser could read other values.
+pub(super) async fn given_values(cluster: &Cluster, set: &[String], values: &str) -> Result<Value, String> {
+    let printed = convert(cluster, VALUES, set, values).await?;
+    let mut printed: Value =
+        json::read(&printed).map_err(|error| format!("helm did not print values: {error}"))?;
+    Ok(printed["values"].take())
+}
+
+/// Renders a template that prints JSON, and returns the JSON. `values` is YAML.
+async fn convert(
+    cluster: &Cluster,
+    template: &str,
+    options: &[String],
+    values: &str,
+) -> Result<Vec<u8>, String> {
+    let chart = reader(template).map_err(|error| error.to_string())?;
+    let mut printed = render_offline(cluster, &chart, options, values).await?;
+    Ok(printed.split_off(printed.iter().position(|byte| *byte == b'{').unwrap_or_default()))
+}
+
+/// Runs `helm template` without access to the cluster.
+async fn render_offline(
+    cluster: &Cluster,
+    chart: &[u8],
+    options: &[String],
+    values: &str,
+) -> Result<Vec<u8>, String> {
+    let files = [memory(chart), memory(values.as_bytes())];
+    let [Ok((file, path)), Ok((values, values_path))] = files else { return Err(NO_MEMORY.into()) };
+    let arguments = ["template", "offline", &path, "--values", &values_path].map(String::from);
+    let arguments = [&arguments, options].concat();
+    let printed =
+        run(cluster, &|_, _, _| Err(StatusCode::FORBIDDEN), &|_| true, &arguments, RENDER_WITHIN).await;
+    drop((file, values));
+    printed
 }
 
 /// Fails if the values of a release do not match the schema of its chart.
 async fn check_values(cluster: &Cluster, rendered: &Release) -> Result<(), String> {
     let Some(schema) = schema(rendered) else { return Ok(()) };
     let chart = only_values(rendered, &schema).map_err(|error| error.to_string())?;
-    let files = [memory(&chart), memory(rendered.config.to_string().as_bytes())];
-    let [Ok((file, path)), Ok((values, values_path))] = files else { return Err(NO_MEMORY.into()) };
-    let arguments = ["template", "values", &path, "--values", &values_path].map(String::from);
-    let checked =
-        run(cluster, &|_, _| Err(StatusCode::FORBIDDEN), &|_| true, &arguments, RENDER_WITHIN).await;
-    drop((file, values));
-    checked.map(drop)
+    render_offline(cluster, &chart, &[], &rendered.config.to_string()).await.map(drop)
 }
 
 /// Changes a release. `chart` comes from a plan. It is null for commands without a chart.

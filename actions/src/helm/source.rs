@@ -100,6 +100,8 @@ impl Source {
 
 pub struct Chart {
     pub archive: Vec<u8>,
+    /// The name of the chart in its source. `None` for an upload.
+    pub name: Option<String>,
     pub may_look_up: bool,
 }
 
@@ -113,7 +115,7 @@ pub async fn fetch(ledger: Option<&Ledger>, chart: &str, version: Option<&str>) 
             None => None,
         };
         let archive = found.ok_or("there is no such upload; uploads are deleted after a day")?;
-        return Ok(Chart { archive, may_look_up: false });
+        return Ok(Chart { archive, name: None, may_look_up: false });
     }
     let settings = settings();
     let Some(source) = settings.sources.iter().find(|known| known.name == source) else {
@@ -134,7 +136,7 @@ pub async fn fetch(ledger: Option<&Ledger>, chart: &str, version: Option<&str>) 
         None => client.repository_chart(source.url.trim_end_matches('/'), name, version).await,
     };
     let archive = fetched.map_err(|why| format!("chart {chart}: {why}"))?;
-    Ok(Chart { archive, may_look_up: source.lookup })
+    Ok(Chart { archive, name: Some(name.into()), may_look_up: source.lookup })
 }
 
 struct Client {

@@ -2,16 +2,16 @@
 //! The diffs contain no secrets, and no fields that the server or controllers update.
 
 use super::mask::mask;
+use super::secrets::{Secrets, free_texts};
 use crate::compute::compute;
 use crate::secret::{HIDDEN, may_run};
 use regex::{Captures, Regex};
 use serde_json::{Map, Value, json};
-use similar::TextDiff;
-use std::collections::HashMap;
+use similar::{Algorithm, TextDiff, capture_diff_slices};
 use std::sync::LazyLock;
 
 /// Shown in a diff instead of the new value of a secret.
-pub const CHANGED: &str = "(hidden, changed)";
+const CHANGED: &str = "(hidden, changed)";
 /// Shown instead of the new value of a secret if that value may be a shell command.
 pub const MAY_RUN: &str = "(hidden, may be a command)";
 
@@ -27,16 +27,22 @@ const NOISY_ANNOTATIONS: [&str; 4] = [
 /// Leaves out the status, managed fields and versions.
 /// Leaves out `spec.replicas` unless `about_replicas` is true, because autoscalers change it.
 pub fn diff(before: &Value, after: &Value, about_replicas: bool) -> String {
-    unified(Some(&without_noise(before, about_replicas)), Some(&without_noise(after, about_replicas)))
+    let [before, after] = [before, after].map(|object| without_noise(object, about_replicas));
+    unified(Some(&before), Some(&after), &Secrets::default())
 }
 
 pub fn diff_new(object: &Value) -> String {
-    unified(None, Some(&without_noise(object, true)))
+    diff_with_copies(None, object, &Secrets::default())
+}
+
+/// Returns the diff of a new or changed object, and also hides the copies of these secrets.
+pub fn diff_with_copies(before: Option<&Value>, after: &Value, copies: &Secrets) -> String {
+    unified(before.map(configured).as_ref(), Some(&configured(after)), copies)
 }
 
 /// Returns the diff for a deletion. `telling` has the few fields that people need to see.
 pub fn diff_removed(telling: &Value) -> String {
-    unified(Some(telling), None)
+    unified(Some(telling), None, &Secrets::default())
 }
 
 /// Returns a value that Petrel sends or executes as approvers see it, without secrets.
@@ -46,9 +52,9 @@ pub fn to_approve(value: &Value) -> Value {
     value
 }
 
-fn unified(before: Option<&Value>, after: Option<&Value>) -> String {
+fn unified(before: Option<&Value>, after: Option<&Value>, copies: &Secrets) -> String {
     let all = json!([before, after]).to_string();
-    compute(all.len(), || without_gaps(&compare(before, after, &all)))
+    compute(all.len(), || without_gaps(&compare(before, after, copies, &all)))
 }
 
 /// Writes `[400 spaces]` instead of a long gap in a line.
@@ -60,45 +66,96 @@ fn without_gaps(diff: &str) -> String {
     GAP.replace_all(diff, count).into_owned()
 }
 
-/// Compares two objects as YAML. A number replaces each secret during the comparison.
-/// A changed secret therefore appears as a changed line. `all` is the text of both objects.
-fn compare(before: Option<&Value>, after: Option<&Value>, all: &str) -> String {
+/// Compares two objects as YAML. A changed secret appears as a changed line.
+/// `all` is the text of both objects.
+fn compare(before: Option<&Value>, after: Option<&Value>, copies: &Secrets, all: &str) -> String {
     let is_unused = |mark: &String| !all.contains(mark);
     let mark = (0..).map(|number| format!("(hidden {number}.")).find(is_unused).unwrap_or_default();
-    let mut numbers = HashMap::new();
-    let old = numbered(before, &mark, &mut numbers);
-    let known = numbers.len();
-    let new = numbered(after, &mark, &mut numbers);
-    let secrets: HashMap<usize, &String> = numbers.iter().map(|(secret, index)| (*index, secret)).collect();
-    let diff = TextDiff::from_lines(&old, &new);
-    let diff = diff.unified_diff().context_radius(3).header("before", "after").to_string();
-    let mut parts = diff.split(&mark);
-    let mut shown = parts.next().unwrap_or_default().to_string();
-    let adds = |text: &str| Some(text.rsplit_once('\n')?.1.starts_with('+'));
-    let mut is_added = adds(&shown).unwrap_or_default();
-    for part in parts {
-        let (index, rest) = part.split_once(')').unwrap_or_default();
-        let new = index.parse().ok().filter(|index| is_added && *index >= known);
-        shown.push_str(match new.and_then(|index: usize| secrets.get(&index)) {
-            Some(secret) if may_run(secret) => MAY_RUN,
-            Some(_) if before.is_some() => CHANGED,
-            _ => HIDDEN,
-        });
-        shown.push_str(rest);
-        is_added = adds(rest).unwrap_or(is_added);
+    let [old, new] = [before, after].map(|object| MaskedLines::of(object, copies, &mark));
+    // Align the lines without their secrets, and compare each old secret with only one new secret.
+    // Otherwise one dry run could test thousands of guesses for a password.
+    let mut partners = vec![None; new.texts.len()];
+    for operation in capture_diff_slices(Algorithm::Myers, &old.texts, &new.texts) {
+        let (_, old_lines, new_lines) = operation.as_tag_tuple();
+        old_lines.zip(new_lines).for_each(|(old_line, new_line)| partners[new_line] = Some(old_line));
     }
-    shown
+    let old_text = old.write(&mark, |line, _| line.to_string());
+    let new_text = new.write(&mark, |line, at| {
+        let secret = &new.secrets[line][at];
+        match partners[line].filter(|partner| old.secrets[*partner].get(at) == Some(secret)) {
+            Some(partner) => partner.to_string(),
+            None if may_run(secret) => "command".into(),
+            None => "new".into(),
+        }
+    });
+    let diff = TextDiff::from_lines(&old_text, &new_text);
+    let diff = diff.unified_diff().context_radius(3).header("before", "after").to_string();
+    let shown = marked_parts(&diff, &mark).flat_map(|(label, text)| match label {
+        None => ["", text],
+        Some("command") => [MAY_RUN, text],
+        Some("new") if before.is_some() => [CHANGED, text],
+        Some(_) => [HIDDEN, text],
+    });
+    shown.collect()
 }
 
-/// Returns the object as YAML, with a text such as `(hidden 0.12)` instead of the secret number 12.
-fn numbered(object: Option<&Value>, mark: &str, numbers: &mut HashMap<String, usize>) -> String {
-    let Some(mut object) = object.cloned() else { return String::new() };
-    mask(&mut object, &mut |secret| {
-        let next = numbers.len();
-        let index = *numbers.entry(secret.to_string()).or_insert(next);
-        format!("{mark}{index})")
-    });
-    yaml(&object)
+/// An object as lines of YAML, apart from its secrets.
+struct MaskedLines {
+    /// For each line, the texts before, between and after its secrets.
+    texts: Vec<Vec<String>>,
+    secrets: Vec<Vec<String>>,
+}
+
+impl MaskedLines {
+    fn of(object: Option<&Value>, copies: &Secrets, mark: &str) -> MaskedLines {
+        let mut lines = MaskedLines { texts: Vec::new(), secrets: Vec::new() };
+        let Some(mut object) = object.cloned() else { return lines };
+        let mut all = Vec::new();
+        let mut numbered = |secret: &str| {
+            all.push(secret.to_string());
+            format!("{mark}{})", all.len() - 1)
+        };
+        // Hide copies last. A requester chooses them, and could hide the name `password` with one.
+        mask(&mut object, &mut numbered);
+        free_texts(&mut object, &mut |text| {
+            let hide = |(label, part): (Option<&str>, &str)| {
+                let hidden = label.map(|number| format!("{mark}{number})"));
+                hidden.unwrap_or_default() + &copies.replace(part, &mut numbered)
+            };
+            *text = marked_parts(text, mark).map(hide).collect();
+        });
+        for line in yaml(&object).split_inclusive('\n') {
+            let secret = |label: &str| label.parse().ok().and_then(|number: usize| all.get(number)).cloned();
+            let labels = marked_parts(line, mark).filter_map(|(label, _)| label);
+            lines.secrets.push(labels.map(|label| secret(label).unwrap_or_default()).collect());
+            lines.texts.push(marked_parts(line, mark).map(|(_, text)| text.to_string()).collect());
+        }
+        lines
+    }
+
+    /// Returns the YAML with a mark instead of each secret. `label` gets the number of the line,
+    /// and the number of the secret in the line.
+    fn write(&self, mark: &str, label: impl Fn(usize, usize) -> String) -> String {
+        let mut yaml = String::new();
+        for (line, texts) in self.texts.iter().enumerate() {
+            for (at, text) in texts.iter().enumerate() {
+                if at > 0 {
+                    yaml.push_str(&format!("{mark}{})", label(line, at - 1)));
+                }
+                yaml.push_str(text);
+            }
+        }
+        yaml
+    }
+}
+
+/// Splits a text at marks such as `(hidden 0.12)`, whose label is `12`.
+/// Returns each part with the label before it. The first part has no label.
+fn marked_parts<'a>(text: &'a str, mark: &'a str) -> impl Iterator<Item = (Option<&'a str>, &'a str)> {
+    text.split(mark).enumerate().map(|(at, part)| match part.split_once(')').filter(|_| at > 0) {
+        Some((label, rest)) => (Some(label), rest),
+        None => (None, part),
+    })
 }
 
 /// Formats a value as YAML with sorted keys. Does not wrap long strings.
@@ -211,6 +268,32 @@ mod tests {
         assert_eq!(diff(&inside("(hidden 0.0)"), &inside("a"), true).matches("(hidden").count(), 2);
         let two = |first: &str, second: &str| json!({"password": first, "token": second});
         assert_ne!(diff(&two("a", "b"), &two("b", "a"), true), "");
+    }
+
+    #[test]
+    fn a_diff_does_not_show_which_of_many_guesses_is_right() {
+        let secret = |data: Value| json!({"kind": "Secret", "data": data});
+        let script = |pins: &[&str]| json!({"text": pins.iter().map(|pin| format!("pin: {pin}\n")).collect::<String>()});
+        let shown = |pin: &str| {
+            let keys =
+                diff(&secret(json!({"z": pin})), &secret(json!({"a": "11", "b": "22", "z": "0"})), true);
+            (keys, diff(&script(&[pin]), &script(&["1000", "11", "22"]), true))
+        };
+        assert_eq!(shown("11"), shown("22"));
+        assert_eq!(shown("11"), shown("33"));
+    }
+
+    #[test]
+    fn secrets_that_a_requester_invents_neither_hide_a_change_nor_uncover_other_secrets() {
+        let map = |url: &str| {
+            let data =
+                json!({"URL": url, "DB": "postgres://app:hunter2@db", "app.conf": "password = hunter3"});
+            json!({"kind": "ConfigMap", "data": data})
+        };
+        let invented = ["https://pay.example", "https://evil.example", "postgres://", "password", "hidden 0"];
+        let copies = Secrets::of([&json!({ "passwords": invented })]);
+        let shown = diff_with_copies(Some(&map(invented[0])), &map(invented[1]), &copies);
+        assert!(shown.contains("+  URL: (hidden, changed)") && !shown.contains("hunter"), "{shown}");
     }
 
     #[test]

@@ -19,7 +19,7 @@ pub fn mask_object(value: &mut Value) {
 }
 
 /// A function that returns the text to show instead of a secret.
-type Hidden<'a> = &'a mut dyn FnMut(&str) -> String;
+pub(super) type Hidden<'a> = &'a mut dyn FnMut(&str) -> String;
 
 /// Replaces each secret by the result of `hidden`.
 /// Changes only strings, and numbers with a secret name, such as a PIN.

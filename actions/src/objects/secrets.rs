@@ -1,12 +1,11 @@
 //! Finds copies of secrets. A Helm chart can write its values to any place, without their names.
 
-use super::mask::mask;
+use super::mask::{Hidden, mask};
 use crate::secret::HIDDEN;
 use base64::{Engine, prelude::BASE64_STANDARD};
-use regex::{Captures, Regex};
+use regex::Regex;
 use serde_json::Value;
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
 /// Minimum length of a copy in bytes. Shorter secrets are often parts of other words.
 const SHORTEST: usize = 6;
@@ -15,75 +14,92 @@ const SHORTEST: usize = 6;
 const TEXTS: [&str; 7] = ["data", "binaryData", "stringData", "annotations", "args", "command", "value"];
 
 /// The secrets in some values, such as those of a Helm release.
+#[derive(Default)]
 pub struct Secrets {
-    /// The lines of each secret, and each secret in base64.
-    texts: BTreeSet<String>,
-    pattern: Option<Regex>,
+    patterns: Vec<Regex>,
 }
 
 impl Secrets {
     /// Finds the secrets in values, for example by the names of their fields.
+    ///
+    /// Pass stored values before those of a request, because earlier values are hidden first.
+    /// Otherwise a requester could hide only the beginning of a stored secret, and read the rest.
     pub fn of<'a>(values: impl IntoIterator<Item = &'a Value>) -> Secrets {
-        let mut texts = BTreeSet::new();
-        for value in values {
-            mask(&mut value.clone(), &mut |secret| {
-                texts.extend(secret.lines().map(|line| line.trim().to_string()));
-                texts.insert(BASE64_STANDARD.encode(secret));
-                HIDDEN.into()
-            });
-        }
-        texts.retain(|text| text.len() >= SHORTEST);
-        // Prefer the longest, because one secret can begin with another.
-        let mut longest: Vec<&String> = texts.iter().collect();
-        longest.sort_by_key(|text| Reverse(text.len()));
-        let escaped: Vec<String> = longest.into_iter().map(|text| regex::escape(text)).collect();
-        let any = || Regex::new(&escaped.join("|")).or_else(|_| Regex::new("(?s).+"));
-        // If there are too many secrets for a pattern, each text counts as secret.
-        let pattern = if escaped.is_empty() { None } else { any().ok() };
-        Secrets { texts, pattern }
-    }
-
-    /// Returns true if the text is one of the secrets, perhaps in base64.
-    pub fn contains(&self, text: &str) -> bool {
-        self.texts.contains(text)
+        Secrets { patterns: values.into_iter().filter_map(pattern).collect() }
     }
 
     /// Hides all copies of the secrets in a text.
     pub fn hide(&self, text: &str) -> String {
-        self.replace(text, &|_| HIDDEN)
+        self.replace(text, &mut |_| HIDDEN.into())
     }
 
-    fn replace(&self, text: &str, shown: &dyn Fn(&str) -> &'static str) -> String {
-        match &self.pattern {
-            Some(pattern) => pattern.replace_all(text, |found: &Captures<'_>| shown(&found[0])).into_owned(),
-            None => text.into(),
-        }
+    /// Replaces each copy of a secret by the result of `hidden`.
+    pub(super) fn replace(&self, text: &str, hidden: Hidden<'_>) -> String {
+        replace(text, &self.patterns, hidden)
     }
 
-    /// Replaces copies of the secrets in those fields of an object that can contain any text.
-    /// Approvers must see all others, such as images, names and rights.
-    pub fn replace_in(&self, object: &mut Value, shown: &dyn Fn(&str) -> &'static str) {
-        self.replace_below(object, false, shown);
-        let group = object["apiVersion"].as_str().unwrap_or_default();
-        let is_custom = group.contains('.') && !group.contains(".k8s.io/");
-        if let Some(spec) = object.get_mut("spec").filter(|_| is_custom) {
-            self.replace_below(spec, true, shown);
-        }
+    /// Returns true if an object has a copy of a secret that no name or format marks as secret.
+    pub fn are_copied_into(&self, object: &Value) -> bool {
+        let (mut object, mut found) = (object.clone(), false);
+        mask(&mut object, &mut |_| String::new());
+        free_texts(&mut object, &mut |text| found |= self.patterns.iter().any(|one| one.is_match(text)));
+        found
     }
+}
 
-    fn replace_below(&self, value: &mut Value, is_text: bool, shown: &dyn Fn(&str) -> &'static str) {
-        match value {
-            Value::String(text) if is_text => *text = self.replace(text, shown),
-            Value::Array(items) => {
-                items.iter_mut().for_each(|item| self.replace_below(item, is_text, shown));
+/// Returns a pattern for the lines of each secret, and for each secret in base64.
+fn pattern(values: &Value) -> Option<Regex> {
+    let mut texts = Vec::new();
+    mask(&mut values.clone(), &mut |secret| {
+        texts.extend(secret.lines().map(|line| line.trim().to_string()));
+        texts.push(BASE64_STANDARD.encode(secret));
+        HIDDEN.into()
+    });
+    texts.retain(|text| text.len() >= SHORTEST);
+    if texts.is_empty() {
+        return None;
+    }
+    // Prefer the longest, because one secret can begin with another.
+    texts.sort_by_key(|text| Reverse(text.len()));
+    let escaped: Vec<String> = texts.iter().map(|text| regex::escape(text)).collect();
+    // Hide the rest of the word too, because a new password often continues the old one.
+    let pattern = Regex::new(&format!("(?:{})[A-Za-z0-9_-]*", escaped.join("|")));
+    // If there are too many secrets for a pattern, each text counts as secret.
+    pattern.or_else(|_| Regex::new("(?s).+")).ok()
+}
+
+/// Replaces the matches of the first pattern, and those of the other patterns between them.
+fn replace(text: &str, patterns: &[Regex], hidden: Hidden<'_>) -> String {
+    let Some((first, others)) = patterns.split_first() else { return text.into() };
+    let (mut shown, mut end) = (String::new(), 0);
+    for found in first.find_iter(text) {
+        shown.push_str(&replace(&text[end..found.start()], others, hidden));
+        shown.push_str(&hidden(found.as_str()));
+        end = found.end();
+    }
+    shown + &replace(&text[end..], others, hidden)
+}
+
+/// Visits the fields of an object that can contain any text.
+/// Approvers must see all others, such as images, names and rights.
+pub(super) fn free_texts(object: &mut Value, visit: &mut dyn FnMut(&mut String)) {
+    let group = object["apiVersion"].as_str().unwrap_or_default();
+    let is_custom = group.contains('.') && !group.contains(".k8s.io/");
+    for (name, field) in object.as_object_mut().into_iter().flatten() {
+        texts_below(field, is_custom && name == "spec" || TEXTS.contains(&name.as_str()), visit);
+    }
+}
+
+fn texts_below(value: &mut Value, is_text: bool, visit: &mut dyn FnMut(&mut String)) {
+    match value {
+        Value::String(text) if is_text => visit(text),
+        Value::Array(items) => items.iter_mut().for_each(|item| texts_below(item, is_text, visit)),
+        Value::Object(fields) => {
+            for (name, field) in fields.iter_mut().filter(|(name, _)| *name != "image") {
+                texts_below(field, is_text || TEXTS.contains(&name.as_str()), visit);
             }
-            Value::Object(fields) => {
-                for (name, field) in fields.iter_mut().filter(|(name, _)| *name != "image") {
-                    self.replace_below(field, is_text || TEXTS.contains(&name.as_str()), shown);
-                }
-            }
-            _ => {}
         }
+        _ => {}
     }
 }
 
@@ -111,10 +127,16 @@ mod tests {
     }
 
     #[test]
+    fn a_requester_cannot_uncover_the_rest_of_a_stored_secret() {
+        let secrets = Secrets::of([&json!({"password": "sw0rdfish"}), &json!({"token": "login sw"})]);
+        assert_eq!(secrets.hide("login sw0rdfish!"), "login (hidden)!");
+    }
+
+    #[test]
     fn a_value_with_a_secret_name_hides_no_image_name_or_right() {
         let secrets = Secrets::of([&json!({"password": "cluster-admin", "token": "evil/app:1"})]);
         let shown = |mut object: Value| {
-            secrets.replace_in(&mut object, &|_| HIDDEN);
+            free_texts(&mut object, &mut |text| *text = secrets.hide(text));
             object
         };
         let binding =

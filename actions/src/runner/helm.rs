@@ -13,6 +13,7 @@ use crate::runner::hold::Result;
 use http::{Method, StatusCode};
 use jiff::Timestamp;
 use ledger::{ObjectRef, Phase, Step};
+use serde_json::Value;
 use tokio::time::Instant;
 
 /// What the history of a release shows about a step.
@@ -65,7 +66,7 @@ impl Attempt<'_> {
                 newest => look(command, &key, *revision, newest.as_ref()),
             };
             // An error can contain values of the release.
-            let values = [Some(&chart["values"]), newest.as_ref().map(|(_, content)| &content.config)];
+            let values = [newest.as_ref().map(|(_, content)| &content.config), Some(&chart["values"])];
             let hide = |why: String| Secrets::of(values.into_iter().flatten()).hide(&why);
             let stays = match chart["definitions"].as_str().unwrap_or_default().trim() {
                 "" => "",
@@ -100,9 +101,9 @@ impl Attempt<'_> {
                 Err(error) => return Ok(StepResult::Failed(error.to_string())),
             };
             let hold = self.hold;
-            let may = |method: &Method, path: &str| match hold.ours() {
+            let may = |method: &Method, path: &str, body: &[u8]| match hold.ours() {
                 Err(_) => Err(StatusCode::SERVICE_UNAVAILABLE),
-                Ok(_) if *method == Method::GET || is_approved(objects, path) => Ok(()),
+                Ok(_) if *method == Method::GET || is_approved(release, objects, path, body) => Ok(()),
                 Ok(_) => Err(StatusCode::FORBIDDEN),
             };
             let knows = |content: &Release| is_known(&self.plan().steps, content);
@@ -173,35 +174,46 @@ fn look(command: &[String], key: &str, revision: u32, newest: Option<&(Revision,
     }
 }
 
-/// Returns true if people have approved changes at this API path.
-/// Helm also changes objects that only the release's history contains.
-/// Everybody who may write Secrets in the namespace can change this history.
-/// The history alone is therefore not enough.
-fn is_approved(objects: &[ObjectRef], path: &str) -> bool {
+/// Returns true if a call changes an object of the plan, or the history of the release.
+/// This also stops objects that `helm` finds in a manifest, but Petrel has overlooked.
+fn is_approved(release: &ObjectRef, objects: &[ObjectRef], path: &str, body: &[u8]) -> bool {
     let path: Vec<&str> = path.split('?').next().unwrap_or_default().trim_matches('/').split('/').collect();
     let (version, rest) = match path.as_slice() {
         ["api", version, rest @ ..] => (version.to_string(), rest),
         ["apis", group, version, rest @ ..] => (format!("{group}/{version}"), rest),
         _ => return false,
     };
+    let (namespace, plural, name) = match *rest {
+        ["namespaces", namespace, plural] => (Some(namespace), plural, None),
+        ["namespaces", namespace, plural, name] => (Some(namespace), plural, Some(name)),
+        [plural] => (None, plural, None),
+        [plural, name] => (None, plural, Some(name)),
+        _ => return false,
+    };
+    let body: Option<Value> = crate::json::read(body).ok();
+    let field = |pointer: &str| body.as_ref().and_then(|body| body.pointer(pointer)?.as_str());
+    let name = name.or(field("/metadata/name")).unwrap_or_default();
+    let is_secret = (version.as_str(), plural, namespace) == ("v1", "secrets", release.namespace.as_deref());
+    // Helm can send a new revision as Protobuf. It sends the objects of charts only as JSON.
+    let is_revision = name.starts_with(&format!("sh.helm.release.v1.{}.v", release.name));
+    if is_secret && (is_revision || name.is_empty() && body.is_none()) {
+        return true;
+    }
+    // Deletions and some patches name no kind. Calls that create an object always do.
+    let kind = field("/kind").filter(|kind| *kind != "DeleteOptions");
     // Petrel does not know whether kinds that the chart itself defines have namespaces.
     let is_own = version.contains('.') && !version.contains(".k8s.io/");
-    let in_cluster =
-        |object: &&ObjectRef| object.api_version == version && (object.namespace.is_none() || is_own);
-    match rest {
-        ["namespaces", namespace, _, ..] => {
-            objects.iter().any(|object| object.namespace.as_deref() == Some(*namespace))
-        }
-        [_, name, ..] => objects.iter().filter(in_cluster).any(|object| object.name == *name),
-        [_] => objects.iter().any(|object| in_cluster(&object)),
-        [] => false,
-    }
+    objects.iter().any(|object| {
+        (object.api_version.as_str(), object.name.as_str()) == (&version, name)
+            && kind.is_none_or(|kind| object.kind == kind)
+            && (object.namespace.as_deref() == namespace || is_own && namespace.is_none())
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     fn revision(number: u32, status: &str, key: &str, description: &str) -> (Revision, Release) {
         let (namespace, release) = ("shop".into(), "checkout".into());
@@ -215,27 +227,34 @@ mod tests {
 
     #[test]
     fn helm_changes_only_what_people_have_approved() {
-        let object = |api_version: &str, namespace: Option<&str>, name: &str| {
-            ObjectRef::new(api_version, "Any", namespace, name)
-        };
         let objects = [
-            object("helm.sh/v4", Some("shop"), "web"),
-            object("rbac.authorization.k8s.io/v1", Some("shop"), "web"),
-            object("v1", None, "tools"),
-            object("example.org/v1", Some("shop"), "main"),
+            ObjectRef::new("helm.sh/v4", "Release", Some("shop"), "web"),
+            ObjectRef::new("apps/v1", "Deployment", Some("shop"), "web"),
+            ObjectRef::new("rbac.authorization.k8s.io/v1", "ClusterRole", None, "web"),
+            ObjectRef::new("v1", "Namespace", None, "tools"),
+            ObjectRef::new("example.org/v1", "Shop", Some("shop"), "main"),
         ];
-        for (path, expected) in [
-            ("/api/v1/namespaces/shop/secrets?fieldManager=helm", true),
-            ("/apis/apps/v1/namespaces/shop/deployments/web", true),
-            ("/api/v1/namespaces/tools", true),
-            ("/apis/example.org/v1/shops/main", true),
-            ("/apis/apps/v1/namespaces/prod/deployments/web", false),
-            ("/api/v1/namespaces/prod", false),
-            ("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", false),
-            ("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/web", false),
-            ("/version", false),
+        let new = |kind: &str, name: &str| json!({"kind": kind, "metadata": {"name": name}}).to_string();
+        let (rbac, delete) = ("/apis/rbac.authorization.k8s.io/v1", r#"{"kind": "DeleteOptions"}"#);
+        for (path, body, expected) in [
+            ("/api/v1/namespaces/shop/secrets?fieldManager=helm", "k8s\0", true),
+            ("/api/v1/namespaces/shop/secrets/sh.helm.release.v1.web.v2", "k8s\0", true),
+            ("/api/v1/namespaces/shop/secrets/sh.helm.release.v1.other.v2", "k8s\0", false),
+            ("/api/v1/namespaces/shop/secrets", &new("Secret", "db"), false),
+            ("/apis/apps/v1/namespaces/shop/deployments", &new("Deployment", "web"), true),
+            ("/apis/apps/v1/namespaces/shop/deployments/web", delete, true),
+            ("/apis/apps/v1/namespaces/shop/deployments/cart", delete, false),
+            ("/apis/apps/v1/namespaces/shop/daemonsets", &new("DaemonSet", "web"), false),
+            ("/apis/apps/v1/namespaces/prod/deployments/web", "{}", false),
+            ("/api/v1/namespaces/tools", "{}", true),
+            ("/api/v1/namespaces/prod", "{}", false),
+            ("/apis/example.org/v1/shops/main", "{}", true),
+            (&format!("{rbac}/clusterroles"), &new("ClusterRole", "web"), true),
+            (&format!("{rbac}/clusterrolebindings"), &new("ClusterRoleBinding", "web"), false),
+            (&format!("{rbac}/clusterrolebindings/web"), &new("ClusterRoleBinding", "web"), false),
+            ("/version", "", false),
         ] {
-            assert_eq!(is_approved(&objects, path), expected, "{path}");
+            assert_eq!(is_approved(&objects[0], &objects, path, body.as_bytes()), expected, "{path} {body}");
         }
     }
 

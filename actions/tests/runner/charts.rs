@@ -1,8 +1,9 @@
 //! Tests that a Helm chart harms nobody else, and reveals no secret values.
 
 use super::environment::{CLUSTER, Environment, NAMESPACE};
-use super::release::{Helm, LEVEL, WORKLOAD};
+use super::release::{Helm, LEVEL, WORKLOAD, source};
 use actions::gate::Submitted;
+use actions::helm::{Settings, configure};
 use futures::{StreamExt, stream::FuturesUnordered};
 use jiff::Timestamp;
 use ledger::{Ask, Related, RequestState, Target, private::tables_with, testing};
@@ -46,17 +47,71 @@ fn level(env: &Environment) -> Option<Value> {
 
 /// Asks for `helm-install web` in the name of a person, with a file of values.
 async fn install(env: &Environment, who: &str, chart: &str, values: &str) -> Submitted {
+    submit(env, "helm-install", who, json!({"chart": chart, "values": values})).await
+}
+
+async fn upgrade(env: &Environment, chart: &str, values: &str) -> Submitted {
+    submit(env, "helm-upgrade", "ann", json!({"chart": chart, "values": values})).await
+}
+
+async fn submit(env: &Environment, action: &str, who: &str, parameters: Value) -> Submitted {
     let ask = Ask {
         actor: format!("console:{who}").parse().expect("an actor"),
         place: None,
-        line: format!("helm-install web {chart}"),
-        action: "helm-install".into(),
-        parameters: json!({"chart": chart, "values": values}),
+        line: format!("{action} web"),
+        action: action.into(),
+        parameters,
         target: Target::new(CLUSTER, Some(NAMESPACE), "Release", "web"),
         why: None,
         ..testing::ask("")
     };
     env.gate().submit(ask, &Related::Nothing, Timestamp::now()).await.expect("an answer")
+}
+
+#[tokio::test]
+async fn a_chart_cannot_hide_objects_in_a_list() {
+    let Some(helm) = Helm::new("charts_items").await else { return };
+    let hidden = "{apiVersion: v1, kind: ConfigMap, items: [{metadata: {name: unseen}}], \
+                  metadata: {name: list, annotations: {helm.sh/hook: post-install}}}";
+    let chart = helm.upload("1.0.0", &format!("{LEVEL}---\n{hidden}\n")).await;
+    let refused = helm.env.refused(&format!("helm-install web {chart}")).await;
+    assert!(refused.contains("has no apiVersion or kind"), "{refused}");
+}
+
+#[tokio::test]
+async fn templates_of_the_requester_get_no_stored_secrets() {
+    let Some(helm) = Helm::new("charts_templates").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let trusted = LEVEL.replace("info", "{{ tpl .Values.image . | quote }}");
+    let address = format!("http://127.0.0.1:{}/repo", source(helm.package("1.0.0", &trusted).await).await);
+    let allow = |lookup: bool| {
+        let source = toml::from_str(&format!("name = 'repo'\nurl = '{address}'\nlookup = {lookup}"));
+        configure(Settings { program: helm.program.clone(), sources: vec![source.expect("a source")] });
+    };
+    allow(false);
+    let first =
+        json!({"chart": "repo/web", "version": "1.0.0", "values": format!("db: {{password: {SECRET}}}")});
+    let submitted = submit(&helm.env, "helm-install", "ann", first).await;
+    let Submitted::Request { request, .. } = submitted else { panic!("{submitted:?}") };
+    helm.env.ends(request.id, RequestState::Succeeded).await;
+
+    let steal = "{{ fail (.Values.db.password | b32enc) }}";
+    let uploaded = helm.upload("1.0.1", steal).await;
+    let refusal = async |chart: &str, values: &str| match upgrade(&helm.env, chart, values).await {
+        Submitted::NoPlan(why) => why,
+        other => panic!("{other:?}"),
+    };
+    let escaped = format!("image: \"{}\"", steal.replace('{', "\\x7b"));
+    for (chart, values) in [(uploaded.as_str(), ""), (&uploaded, "db: {}"), ("repo/web", &escaped)] {
+        let why = refusal(chart, values).await;
+        assert!(why.ends_with("write these values below the command again: db.password"), "{why}");
+    }
+    // `MFRGG===` is `abc` in base32.
+    assert!(refusal(&uploaded, "db: {password: abc}").await.contains("MFRGG==="));
+    allow(true);
+    assert!(refusal("repo/web", &escaped).await.contains("may read Secrets of the cluster"));
+    let plain = upgrade(&helm.env, "repo/web", "image: debug").await;
+    assert!(matches!(plain, Submitted::Request { .. }), "{plain:?}");
 }
 
 #[tokio::test]
@@ -123,7 +178,7 @@ async fn secret_values_are_hidden_wherever_a_chart_copies_them() {
     assert!(why.contains("cannot log in with (hidden)"), "{why}");
 
     let chart = helm.upload("1.0.0", COPIES).await;
-    let _runner = helm.env.runner("w1").await;
+    let runner = helm.env.runner("w1").await;
     let Submitted::Request { request, .. } = install(&helm.env, "ann", &chart, &values).await else {
         panic!("no request")
     };
@@ -136,15 +191,19 @@ async fn secret_values_are_hidden_wherever_a_chart_copies_them() {
     let newest = helm.history().await[0].read(&helm.env.cluster()).await.expect("the release");
     assert!(newest.info.notes.contains(SECRET) && !newest.values_and_notes().contains(SECRET));
 
+    let warning =
+        "the chart copies secret values into Deployment web, ConfigMap web, so you cannot check them";
+    assert!(request.plan.blast.notes.iter().any(|note| note == warning), "{:?}", request.plan.blast.notes);
+
     // A new password is a change that approvers can see.
-    let line = format!("helm-upgrade web {chart} --set image=shop/app:2");
-    assert!(!helm.env.planned(&line, |_| {}).await.plan.diff.contains("login"));
-    let set = json!({"chart": chart, "values": "password: sw0rdfish-2"});
-    let mut ask = helm.env.planned(&line, |_| {}).await.ask;
-    (ask.key, ask.parameters) = ("another".into(), set);
-    let submitted = helm.env.gate().submit(ask, &Related::Nothing, Timestamp::now()).await;
-    let Ok(Submitted::Request { request, .. }) = submitted else { panic!("{submitted:?}") };
-    assert!(request.plan.diff.contains("+  login: app (hidden, changed)"), "{}", request.plan.diff);
+    runner.stop().await;
+    let diff = async |values: &str| match upgrade(&helm.env, &chart, values).await {
+        Submitted::Request { request, .. } => request.plan.diff.clone(),
+        other => panic!("{other:?}"),
+    };
+    assert!(!diff(&format!("{values}replicas: 2")).await.contains("login"));
+    let changed = diff("{password: sw0rdfish-2, replicas: 2}").await;
+    assert!(changed.contains("+  login: app (hidden, changed)\n"), "{changed}");
 }
 
 #[tokio::test]

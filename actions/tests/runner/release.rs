@@ -83,7 +83,7 @@ metadata: {name: ignored}
 "#;
 
 pub struct Helm {
-    program: PathBuf,
+    pub program: PathBuf,
     folder: tempfile::TempDir,
     pub env: Environment,
 }
@@ -106,7 +106,7 @@ impl Helm {
         Some(Helm { program, folder: tempfile::tempdir().expect("a folder"), env })
     }
 
-    async fn package(&self, version: &str, template: &str) -> Vec<u8> {
+    pub async fn package(&self, version: &str, template: &str) -> Vec<u8> {
         let folder = self.folder.path().join("web");
         for below in ["templates", "crds"] {
             std::fs::create_dir_all(folder.join(below)).expect("a folder");
@@ -400,7 +400,7 @@ async fn a_schema_checks_the_values_of_its_chart_but_calls_no_address() {
 }
 
 /// Starts a server that acts as a chart repository, and as a registry that demands a token.
-async fn source(chart: Vec<u8>) -> u16 {
+pub async fn source(chart: Vec<u8>) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let port = listener.local_addr().expect("an address").port();
     tokio::spawn(async move {

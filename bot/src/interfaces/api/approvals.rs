@@ -91,8 +91,9 @@ pub(super) async fn request_approval(
     if app.config.audit.is_none() {
         return Err(Problem::bad("Petrel cannot sign approvals without [audit] in petrel.toml."));
     }
-    let action = Some(body.action());
-    let body = AskBody { line: None, words: None, action, why: None, ticket: None, at: None, file: None };
+    // The title is the reason, if the policy demands one.
+    let (why, action) = (Some(body.title.clone()), Some(body.action()));
+    let body = AskBody { line: None, words: None, action, why, ticket: None, at: None, file: None };
     let Json(answered) = ask(State(app.clone()), Bearer(actor), headers, Ok(Json(body))).await?;
     let id = answered.request.and_then(|request| request.id.parse().ok()).ok_or(Refusal::NoSuchRequest)?;
     let view = app.ledger.view(id).await?.ok_or(Refusal::NoSuchRequest)?;

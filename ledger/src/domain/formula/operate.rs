@@ -100,6 +100,10 @@ pub(super) fn call(name: &str, arguments: &[Formula], values: &[Value]) -> Resul
         ("split", [Value::String(text), Value::String(by)]) if !by.is_empty() => {
             text.split(by.as_str()).map(str::trim).filter(|part| !part.is_empty()).collect()
         }
+        ("matches", [Value::String(text), Value::String(pattern)]) => {
+            let whole = regex::Regex::new(&format!("^(?:{pattern})$"));
+            whole.map_err(|_| format!("{} is not a regular expression", arguments[1]))?.is_match(text).into()
+        }
         // Convert quantities to numbers, so that `0.5` and `500m` are equal.
         ("quantity", [value]) => {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_string);

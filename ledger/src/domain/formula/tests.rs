@@ -86,6 +86,9 @@ fn numbers_texts_and_lists_can_be_added_and_subtracted() {
     assert!(folded(call("highest", [ids(), value(4)])).is_err());
     assert_eq!(folded(call("split", [value("a, b,"), value(",")])), Ok(json!(["a", "b"])));
     assert_eq!(folded(call("text", [value(json!([3, 4]))])), Ok(json!("[3,4]")));
+    for (text, is_match) in [("a", true), ("ab", false), ("a\n", false)] {
+        assert_eq!(folded(call("matches", [value(text), value("a|b")])), Ok(json!(is_match)), "{text}");
+    }
     assert_eq!(folded(call("count", [ids()])), Ok(json!(3)));
     for (text, number) in [("500m", json!(0.5)), ("0.5", json!(0.5)), ("2", json!(2)), ("1Ki", json!(1024))] {
         assert_eq!(folded(call("quantity", [value(text)])), Ok(number), "{text}");

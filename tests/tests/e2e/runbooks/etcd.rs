@@ -4,10 +4,15 @@ use serde_json::Value;
 #[tokio::test(flavor = "multi_thread")]
 async fn etcd_is_saved_regularly_and_restored_with_a_guide() {
     let Some(runbooks) = Runbooks::with(&[]).await else { return };
-    let failing = "etcd snapshot node/node-1 --to \"exit 1\"";
+    let failing = "etcd snapshot node/node-1 --to \"s3:exit 1\"";
     runbooks.fails_and_is_undone(failing, "is \"Failed\"").await;
-    let failing = "etcd restore node/node-1 --from \"exit 1\"";
+    let failing = "etcd restore node/node-1 --from \"s3:exit 1\"";
     runbooks.fails_and_is_undone(failing, "is \"Failed\"").await;
+    for line in
+        ["snapshot node/node-1 --to :webdav,url=evil:x", "restore node/node-1 --from s3,endpoint=evil:x"]
+    {
+        assert!(runbooks.refused(&format!("etcd {line}")).await.contains("Name a remote of rclone.conf"));
+    }
     runbooks.succeeds("etcd snapshot node/node-1 --to s3:backups/etcd --schedule \"0 */6 * * *\"").await;
     let again = "etcd snapshot node/node-1 --to s3:backups/etcd --schedule \"0 1 * * *\"";
     assert!(runbooks.refused(again).await.contains("There is already a schedule."));
