@@ -807,7 +807,7 @@ spec:
                         description: Such as deploy/checkout, in the namespace of this object
                         type: string
                       to:
-                        description: Number of the revision; if left out, the one before the current
+                        description: The revision, as `describe` lists it; by default the one before the current
                         maximum: 999999
                         minimum: 1
                         type: integer

@@ -15,7 +15,7 @@ use heal::{
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     ClusterEvent, EventSearch, InventoryFilter, Ledger, LedgerError, ObjectVersion, Request, RequestFilter,
-    RequestState, Target, VersionFilter, family,
+    RequestId, RequestState, Target, VersionFilter, family,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,6 +56,7 @@ pub struct Moment {
     pub by: Option<String>,
     /// The console page with details.
     pub link: Option<String>,
+    pub request: Option<RequestId>,
     pub guard: Guard,
     /// The object that this line describes. If the cluster impersonates people, the cluster must
     /// also allow the reader to see this object.
@@ -73,6 +74,7 @@ impl Moment {
             text: text.into(),
             by: None,
             link: None,
+            request: None,
             guard,
             read: None,
             is_release: false,
@@ -147,12 +149,15 @@ impl App {
         all.sort_by_key(|moment| std::cmp::Reverse(moment.at));
         let impersonates = self.clusters.get(&subject.cluster).is_ok_and(|cluster| cluster.impersonates());
         let mut shown = Vec::new();
-        for moment in all {
+        for mut moment in all {
             if let Some(Target { cluster, namespace, kind, name, .. }) = &moment.read
                 && impersonates
                 && !self.may_get(who, cluster, kind, namespace.as_deref(), name, now).await
             {
                 continue;
+            }
+            if let Some((id, by)) = moment.request.zip(moment.by.as_mut()) {
+                *by = self.with_approvers(by, id).await?;
             }
             shown.push(moment);
             if shown.len() == MOST {
@@ -160,6 +165,12 @@ impl App {
             }
         }
         Ok(shown)
+    }
+
+    /// Adds the approvers of a request to the name of its requester: `healer, approved by ann`.
+    pub async fn with_approvers(&self, requester: &str, id: RequestId) -> Result<String, LedgerError> {
+        let approvers = self.ledger.view(id).await?.as_ref().and_then(draw::approved_by);
+        Ok(approvers.map_or(requester.into(), |names| format!("{requester}, approved by {names}")))
     }
 }
 
@@ -171,10 +182,7 @@ pub async fn around(ledger: &Ledger, incident: &Incident) -> Result<(Vec<Moment>
     };
     let (began, ended) = (incident.times.began, incident.ended_at().unwrap_or(Timestamp::MAX));
     let mut found = changes(ledger, &subject, began - BEFORE).await?;
-    let is_fix = |moment: &Moment| {
-        let link = moment.link.as_deref().unwrap_or_default();
-        incident.healings.iter().any(|healing| link == format!("/requests/{}", healing.request))
-    };
+    let is_fix = |moment: &Moment| incident.healings.iter().any(|one| Some(one.request) == moment.request);
     found.retain(|moment| moment.at <= ended && moment.tone != WAITING && !is_fix(moment));
     found.sort_by_key(|moment| std::cmp::Reverse(moment.at));
     let (mut before, mut since): (Vec<_>, Vec<_>) = found.into_iter().partition(|moment| moment.at <= began);
@@ -316,7 +324,7 @@ async fn symptoms(
     let incidents = ledger.incidents(false, READ).await?;
     let incidents = incidents.iter().map(|(incident, _)| incident);
     let here = incidents.filter(|one| one.times.detected >= since && subject.has(&one.group));
-    let mut found: Vec<Moment> = here.map(of_incident).collect();
+    let mut found: Vec<Moment> = here.flat_map(of_incident).collect();
     // Skip the events of nodes, which `changes` returns.
     if subject.object.as_ref().is_none_or(|(kind, _)| kind != "Node") {
         let search = EventSearch {
@@ -378,21 +386,25 @@ fn of_request(request: &Request, at: Timestamp) -> Moment {
         tone: tone(request).unwrap_or("neutral"),
         by,
         link: Some(format!("/requests/{}", request.id)),
+        request: Some(request.id),
         ..Moment::new(at, format!("{}: {state}", request.plan.summary), Guard::request(request))
     }
 }
 
-fn of_incident(incident: &Incident) -> Moment {
+/// Returns the start of an incident, and its end if it has one.
+fn of_incident(incident: &Incident) -> Vec<Moment> {
     let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
-    let (tone, end) = match &incident.end {
-        Some(end) => ("good", draw::incident_end(end).to_lowercase()),
-        None => ("bad", "open".into()),
+    let moment = |at, tone, what: &str| {
+        let text = format!("Incident {} at {}: {what}", names.join(", "), incident.group.place());
+        let link = Some(format!("/incidents/{}", incident.id));
+        Moment { tone, link, ..Moment::new(at, text, guard::incident(&incident.group).into()) }
     };
-    let text = format!("Incident {} at {}: {end}", names.join(", "), incident.group.place());
-    Moment {
-        tone,
-        link: Some(format!("/incidents/{}", incident.id)),
-        ..Moment::new(incident.times.began, text, guard::incident(&incident.group).into())
+    match incident.end.as_ref().zip(incident.ended_at()) {
+        Some((end, at)) => vec![
+            moment(at, "good", &draw::incident_end(end).to_lowercase()),
+            moment(incident.times.began, "bad", "began"),
+        ],
+        None => vec![moment(incident.times.began, "bad", "open")],
     }
 }
 
@@ -424,7 +436,7 @@ fn of_events(events: Vec<ClusterEvent>) -> Vec<Moment> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::{Decision, RequestId, testing};
+    use ledger::{Decision, testing};
 
     #[test]
     fn a_waiting_request_names_its_requester_as_such() {

@@ -157,6 +157,7 @@ fn changes_in_kubectls_words_get_the_same_command_of_petrel() {
         ("kubectl set image deploy/web app=shop/web:2", "set-image deploy/web app=shop/web:2"),
         ("kubectl delete pod web-1", "delete-pod web-1"),
         ("kubectl rollout status deploy/web", "describe deploy/web"),
+        ("kubectl rollout history deploy/web", "describe deploy/web"),
         ("describe deploy web", "describe deploy/web"),
     ] {
         let answer = wrong(&format!("{line} {place}"));
@@ -167,6 +168,20 @@ fn changes_in_kubectls_words_get_the_same_command_of_petrel() {
     let container = wrong("logs deploy/web -c app -n shop");
     assert!(container.contains("`logs deploy/web --container app -n shop`"), "{container}");
     assert!(wrong("status").contains("Did you mean `incidents`?"));
+}
+
+#[test]
+fn habits_from_other_tools_get_advice() {
+    for (line, advice) in [
+        ("use prod-eu", "name cluster and namespace with"),
+        ("kubectl exec -it web -- sh", "Petrel opens no shell"),
+        ("get pods -n shop | grep pay", "Petrel has no pipes"),
+        ("@bob please look", "Petrel reads only commands"),
+        ("helm list", "Did you mean `releases`?"),
+        ("approve", "`requests` lists the open requests"),
+    ] {
+        assert!(wrong(line).contains(advice), "{line}: {}", wrong(line));
+    }
 }
 
 #[test]

@@ -21,6 +21,8 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
     env.apply(checkout);
     env.answer("ann", "versions deploy/checkout", &["shop/checkout:broken"]).await;
 
+    env.answer("ann", "describe deploy/checkout", &["Revisions", "2: shop/checkout:broken", "1: "]).await;
+
     let (id, now) = (env.incident().await, Timestamp::now());
     let card = eventually("a button to roll back, because no rule does it", async || {
         let card = incident::incident(&env.app, id, false, now).await.unwrap().unwrap();
@@ -29,7 +31,7 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
     .await;
     let (label, text) = &card.fields[0];
     assert_eq!(label, "Changed shortly before");
-    assert!(text.contains("shop/checkout:broken (practice)"), "{text}");
+    assert!(text.contains("broken (by practice)"), "{text}");
     let labels: Vec<&str> = card.buttons.iter().map(|button| button.label.as_str()).collect();
     let usual =
         ["Roll back", "Restart", "Show logs", "Show deployment", "Take over", "Silence for 1 h", "Details"];
@@ -42,6 +44,18 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
     let times: Vec<String> = timeline.table.unwrap().rows.into_iter().map(|mut row| row.remove(0)).collect();
     assert!(times.is_sorted_by(|newer, older| newer >= older), "newest first: {times:?}");
     env.answer("ann", "timeline ns/shop", &["Deployment checkout: ", "Incident Sick"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn people_see_who_can_approve_a_change_and_who_did() {
+    let env = Environment::with("timeline_approvers", ROOM).await;
+    let card = env.ask("scale deploy/checkout +1").await;
+    let voters = card.fields.iter().find(|(label, _)| label == "Can approve");
+    assert!(voters.is_some_and(|(_, names)| names.contains("bob") && !names.contains("ann")), "{card:?}");
+    env.approve(&card).await;
+    for line in ["timeline deploy/checkout", "history deploy/checkout"] {
+        env.answer("ann", line, &["ann, approved by bob"]).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

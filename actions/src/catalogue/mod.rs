@@ -56,7 +56,6 @@ pub(crate) use external::limit;
 pub use loaded::{generation, load_runbooks};
 pub use parameter::{Kind, Parameter, ParameterPosition};
 pub use proposed::drawing;
-pub(crate) use rollback::canonical;
 pub(crate) use temporary::temporarily;
 pub use watch::{Due, Watch, WatchResult};
 

@@ -1,17 +1,9 @@
 //! `rollback` returns a workload to the pod template of an earlier revision.
-//! Kubernetes stores revisions as ReplicaSets, or as ControllerRevisions for other workloads.
 
 use super::{change::strategic_patch, prelude::*};
 use crate::cluster::ClusterError;
 use crate::json::items;
-use crate::objects::{Selector, controller, text};
-use jiff::Timestamp;
-
-/// A label that the Deployment controller adds to pods, but not to the template of the Deployment.
-const HASH_LABEL: &str = "pod-template-hash";
-/// ReplicaSets have this annotation if a Deployment used them again. Example: `1,3`.
-const EARLIER_NUMBERS: &str = "deployment.kubernetes.io/revision-history";
-const MOST: u32 = 500;
+use crate::objects::{PodRevision, canonical, revisions};
 
 pub struct Rollback;
 
@@ -23,7 +15,7 @@ const DEFINITION: Definition = Definition {
         Parameter::option(
             "to",
             Kind::Count(1..=999_999),
-            "Number of the revision; if left out, the one before the current",
+            "The revision, as `describe` lists it; by default the one before the current",
         ),
         TEMPORARY,
     ],
@@ -46,23 +38,10 @@ impl Action for Rollback {
     }
 }
 
-struct Revision {
-    number: u64,
-    template: Value,
-    /// The annotation `kubernetes.io/change-cause`, or an empty text.
-    cause: String,
-    /// How many pods run this revision now. Always 0 except for Deployments.
-    pods: u32,
-    made: Timestamp,
-    /// The first number that Kubernetes gave this revision.
-    /// A Deployment gives a revision a new number when it uses it again.
-    first: u64,
-}
-
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let subject = Subject::read(&context).await?;
     subject.not_paused("roll back")?;
-    let revisions = revisions(&subject).await?;
+    let revisions = revisions(&subject.cluster, &subject.object).await?;
     let current = canonical(subject.template());
     let wanted = choose(&revisions, &current, is_observed(&subject), context.parameters["to"].as_u64())
         .map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.words())))?;
@@ -144,11 +123,11 @@ fn is_observed(subject: &Subject) -> bool {
 /// An old server may have written other defaults, so that no revision equals the template exactly.
 /// In this case, the newest revision is the current one, if `is_observed`.
 fn choose<'a>(
-    revisions: &'a [Revision],
+    revisions: &'a [PodRevision],
     current: &Value,
     observed: bool,
     to: Option<u64>,
-) -> Result<&'a Revision, String> {
+) -> Result<&'a PodRevision, String> {
     let known =
         || revisions.iter().map(|revision| revision.number.to_string()).collect::<Vec<_>>().join(", ");
     match to {
@@ -169,88 +148,33 @@ fn choose<'a>(
 /// Counts pods that run an older template. A paused Deployment replaces them when it resumes.
 pub(super) async fn pods_of_other_templates(subject: &Subject) -> Result<u32, ClusterError> {
     let current = canonical(subject.template());
-    let revisions = revisions(subject).await?;
+    let revisions = revisions(&subject.cluster, &subject.object).await?;
     let others = revisions.iter().filter(|revision| revision.template != current);
     Ok(others.map(|revision| revision.pods).sum())
-}
-
-/// Returns the revisions of a workload, oldest first.
-async fn revisions(subject: &Subject) -> Result<Vec<Revision>, ClusterError> {
-    let namespace = subject.reference.namespace.as_deref();
-    let selector = Selector::of(&subject.object["spec"]["selector"]).unwrap_or_default().to_string();
-    let is_deployment = subject.reference.kind == "Deployment";
-    let (kind, labels) =
-        if is_deployment { ("ReplicaSet", Some(selector.as_str())) } else { ("ControllerRevision", None) };
-    let history = subject.cluster.list("apps/v1", kind, namespace, labels, None, MOST).await?;
-    let mut revisions: Vec<Revision> = history
-        .iter()
-        .filter(|object| {
-            controller(object).is_some_and(|owner| owner["uid"] == subject.object["metadata"]["uid"])
-        })
-        .filter_map(|object| {
-            let number: u64 = if is_deployment {
-                object["metadata"]["annotations"]["deployment.kubernetes.io/revision"]
-                    .as_str()?
-                    .parse()
-                    .ok()?
-            } else {
-                object["revision"].as_u64()?
-            };
-            let earlier = object["metadata"]["annotations"][EARLIER_NUMBERS].as_str();
-            Some(Revision {
-                number,
-                template: canonical(if is_deployment {
-                    &object["spec"]["template"]
-                } else {
-                    &object["data"]["spec"]["template"]
-                }),
-                cause: text(object, "/metadata/annotations/kubernetes.io~1change-cause"),
-                pods: object["status"]["replicas"].as_u64().unwrap_or(0) as u32,
-                made: text(object, "/metadata/creationTimestamp").parse().unwrap_or_default(),
-                first: earlier.and_then(|numbers| numbers.split(',').next()?.parse().ok()).unwrap_or(number),
-            })
-        })
-        .collect();
-    revisions.sort_by_key(|revision| revision.number);
-    Ok(revisions)
 }
 
 /// Returns true if an older revision replaced this one.
 /// A revision that is used again gets a new number, so the number does not show its age.
 /// If two revisions were created in the same second, their first numbers decide.
-fn was_rolled_back(revisions: &[Revision], revision: &Revision) -> bool {
+fn was_rolled_back(revisions: &[PodRevision], revision: &PodRevision) -> bool {
     let mut next = revisions.iter().filter(|next| next.number == revision.number + 1);
     next.any(|next| (next.made, next.first) < (revision.made, revision.first))
-}
-
-/// Returns the template without the fields that controllers add to their copies.
-pub(crate) fn canonical(template: &Value) -> Value {
-    let mut template = template.clone();
-    if let Some(fields) = template.as_object_mut() {
-        fields.remove("$patch");
-        if let Some(metadata) = fields.get_mut("metadata").and_then(Value::as_object_mut) {
-            metadata.remove("creationTimestamp");
-            if let Some(labels) = metadata.get_mut("labels").and_then(Value::as_object_mut) {
-                labels.remove(HASH_LABEL);
-            }
-        }
-    }
-    template
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jiff::Timestamp;
 
-    fn revision(number: u64, image: &str) -> Revision {
+    fn revision(number: u64, image: &str) -> PodRevision {
         let (template, made) = (json!({"image": image}), Timestamp::from_second(number as i64).unwrap());
-        Revision { number, template, cause: String::new(), pods: 0, made, first: number }
+        PodRevision { number, template, cause: String::new(), pods: 0, made, first: number }
     }
 
     #[test]
     fn a_revision_counts_as_rolled_back_if_an_older_one_replaced_it() {
-        let again = |first: u64, number: u64| Revision { number, ..revision(first, "again") };
-        let rolled_back = |revisions: [Revision; 2]| was_rolled_back(&revisions, &revisions[0]);
+        let again = |first: u64, number: u64| PodRevision { number, ..revision(first, "again") };
+        let rolled_back = |revisions: [PodRevision; 2]| was_rolled_back(&revisions, &revisions[0]);
         assert!(rolled_back([revision(2, "b"), again(1, 3)]));
         assert!(rolled_back([again(2, 4), again(1, 5)]), "the revision was rolled back twice");
         assert!(!rolled_back([revision(2, "b"), revision(3, "c")]));
@@ -259,7 +183,7 @@ mod tests {
             !rolled_back([revision(2, "b"), again(1, 5)]),
             "the revision that replaced it no longer exists"
         );
-        let at_once = |revision: Revision| Revision { made: Timestamp::UNIX_EPOCH, ..revision };
+        let at_once = |revision: PodRevision| PodRevision { made: Timestamp::UNIX_EPOCH, ..revision };
         assert!(rolled_back([at_once(revision(2, "b")), at_once(again(1, 3))]), "within one second");
     }
 

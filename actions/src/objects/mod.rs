@@ -6,6 +6,7 @@ mod events;
 mod mask;
 mod pods;
 mod redact;
+mod revisions;
 mod secrets;
 mod selector;
 mod target;
@@ -25,5 +26,6 @@ pub(crate) use pods::{
     quantity, requests, text,
 };
 pub(crate) use redact::redact;
+pub(crate) use revisions::{PodRevision, canonical, revisions};
 pub(crate) use secrets::Secrets;
 pub(crate) use selector::{Requirement, Selector};

@@ -151,7 +151,7 @@ impl Policy {
     }
 
     /// Returns the people besides the requester whose votes count for a quorum from these groups.
-    pub(super) fn other_voters(&self, requester: &Person, groups: &[String]) -> Vec<&str> {
+    pub fn other_voters(&self, requester: &Person, groups: &[String]) -> Vec<&str> {
         let others = self.members.iter().filter(|member| member.person != *requester);
         others.filter(|member| member.may_vote(groups)).map(|member| member.person.0.as_str()).collect()
     }

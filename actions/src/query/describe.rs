@@ -6,7 +6,7 @@ use super::table::Table;
 use crate::cluster::{Cluster, ClusterError, Right, may_read_all};
 use crate::json::items;
 use crate::objects::{
-    WORKLOADS, age, belongs_to, controller, events_about, masked, pod_selector, redact, yaml,
+    WORKLOADS, age, belongs_to, controller, events_about, masked, pod_selector, redact, revisions, yaml,
 };
 use crate::policy::Scope;
 use futures::future::{BoxFuture, try_join};
@@ -18,6 +18,8 @@ use serde_json::{Map, Value, json};
 const PODS: usize = 20;
 /// Maximum number of pods that Petrel reads for a workload.
 const PODS_READ: u32 = 5_000;
+/// Maximum number of revisions in the answer.
+const REVISIONS: usize = 5;
 
 pub struct Describe;
 
@@ -53,10 +55,11 @@ async fn describe(cluster: &Cluster, target: &ObjectRef) -> Result<Answer> {
     let now = Timestamp::now();
     let workload =
         matches!(target.kind.as_str(), "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet" | "Job");
-    let (events, pods) =
-        futures::join!(events_about(cluster, target.namespace.as_deref(), Some(target)), async {
-            if workload { pods(cluster, target, &object).await } else { Ok(Table::default()) }
-        });
+    let (events, pods, revisions) = futures::join!(
+        events_about(cluster, target.namespace.as_deref(), Some(target)),
+        async { if workload { pods(cluster, target, &object).await } else { Ok(Table::default()) } },
+        newest_revisions(cluster, &target.kind, &object, now),
+    );
     let mut pods = pods?;
     let events = match events {
         Ok(events) if events.is_empty() => None,
@@ -68,13 +71,43 @@ async fn describe(cluster: &Cluster, target: &ObjectRef) -> Result<Answer> {
     Ok(Answer {
         title: format!("{} {} in {}", target.kind, target.name, place(cluster, target.namespace.as_deref())),
         text: (count > PODS).then(|| format!("{PODS} of {count} pods shown")),
-        fields: fields(&target.kind, &object, &printed, now),
+        fields: fields(&target.kind, &object, &printed, now).into_iter().chain(revisions).collect(),
         table: (count > 0).then_some((pods.header, pods.rows)),
         code: spec_section(&target.kind, &object),
         events,
         commands: commands(target, cluster.name()),
         ..Answer::default()
     })
+}
+
+/// Returns a field with the revisions to which `rollback --to` can return, if there are any.
+async fn newest_revisions(
+    cluster: &Cluster,
+    kind: &str,
+    object: &Value,
+    now: Timestamp,
+) -> Option<(String, String)> {
+    if !WORKLOADS.contains(&kind) {
+        return None;
+    }
+    let text = match revisions(cluster, object).await {
+        Ok(all) if all.len() < 2 => return None,
+        Ok(all) => {
+            let lines = all.iter().rev().take(REVISIONS).map(|revision| {
+                let containers = items(&revision.template["spec"]["containers"]);
+                let images: Vec<&str> = containers.filter_map(|one| one["image"].as_str()).collect();
+                format!(
+                    "{}: {}, created {} ago",
+                    revision.number,
+                    images.join(", "),
+                    age(&json!(revision.made), now)
+                )
+            });
+            lines.collect::<Vec<_>>().join("\n")
+        }
+        Err(error) => format!("could not be read: {error}"),
+    };
+    Some(("Revisions".into(), text))
 }
 
 /// Returns the commands that people often use for a workload, with labels for buttons.

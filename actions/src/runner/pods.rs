@@ -2,7 +2,7 @@
 
 use super::condition::{Holding, observed};
 use super::effect::uid;
-use crate::catalogue::canonical;
+use crate::objects::canonical;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;

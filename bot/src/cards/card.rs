@@ -245,8 +245,8 @@ impl Card {
 }
 
 /// Labels of the fields that decide whether somebody approves a request.
-pub const POINTS: [&str; 7] =
-    ["Impact", "Warning", "Starts", "Why", "Requested by", "Error budget", "On call now"];
+pub const POINTS: [&str; 8] =
+    ["Impact", "Warning", "Starts", "Why", "Requested by", "Error budget", "On call now", "Can approve"];
 /// Labels of the fields with changes before and since an incident, and with fixes that helped in
 /// similar incidents.
 pub const PAST: [&str; 3] = ["Changed shortly before", "Changed since", "Helped before"];

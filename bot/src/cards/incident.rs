@@ -112,12 +112,12 @@ fn with_past(mut card: Card, incident: &Incident, changes: [&[Moment]; 2], helpe
     let line = |moment: &Moment| {
         let distance = incident.times.began.duration_since(moment.at).as_secs();
         let when = if distance < 0 { "later" } else { "before" };
-        let by = moment.by.as_ref().map(|by| format!(" ({by})")).unwrap_or_default();
+        let by = moment.by.as_ref().map(|by| format!(" (by {by})")).unwrap_or_default();
         // Omit the progress of a running change, because the card may not be updated when the
         // change ends.
         let (running, _) = moment.text.rsplit_once(": ").unwrap_or((&moment.text, ""));
         let text = if moment.tone == "working" { running } else { &moment.text };
-        format!("{} {when}: {text}{by}", draw::length(distance.abs()))
+        format!("{} {when}: {}{by}", draw::length(distance.abs()), only_new_tag(text))
     };
     let fix = |Helped { action, helped, tried, last }: &Helped| {
         format!("{action} ({helped} of {tried} times, last at {})", draw::time(last.1))
@@ -135,6 +135,12 @@ fn with_past(mut card: Card, incident: &Incident, changes: [&[Moment]; 2], helpe
     card
 }
 
+/// Shortens `shop/app:1 → shop/app:2` to `shop/app:1 → 2`.
+fn only_new_tag(text: &str) -> String {
+    let old = text.split_once(" → ").and_then(|(before, _)| before.rsplit(' ').next()?.rsplit_once(':'));
+    old.map_or(text.into(), |(image, _)| text.replacen(&format!(" → {image}:"), " → ", 1))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -143,6 +149,14 @@ mod tests {
     use jiff::SignedDuration;
     use ledger::RequestId;
     use serde_json::json;
+
+    #[test]
+    fn a_change_of_the_tag_names_the_image_once() {
+        assert_eq!(only_new_tag("image of app: shop/app:1 → shop/app:2"), "image of app: shop/app:1 → 2");
+        for text in ["image of app: shop/app:1 → evil/app:1", "replicas: 1 → 2"] {
+            assert_eq!(only_new_tag(text), text);
+        }
+    }
 
     #[test]
     fn a_card_begins_with_the_past_and_names_what_its_readers_need_to_see_it() {
@@ -175,8 +189,8 @@ mod tests {
         assert_eq!(
             fields,
             [
-                "Changed shortly before: 10 min before: drain n1: succeeded (ann)",
-                "Changed since: 60 s later: rollback cart (bob)",
+                "Changed shortly before: 10 min before: drain n1: succeeded (by ann)",
+                "Changed since: 60 s later: rollback cart (by bob)",
                 "Helped before: restart (3 of 4 times, last at 2027-01-14 08:00:00 UTC)",
                 "Severity: 4 of 5"
             ]

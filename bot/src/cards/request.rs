@@ -8,6 +8,9 @@ use crate::cards::{draw, objective, picture};
 use jiff::Timestamp;
 use ledger::{RequestState, RequestView};
 
+/// Maximum number of possible approvers that a card names. Otherwise it names only their groups.
+const MOST_NAMED: usize = 6;
+
 /// Returns the card of [`request`] with its picture, if there is one.
 pub async fn with_picture(app: &App, view: &RequestView, now: Timestamp) -> Card {
     Card { picture: picture::of_request(app, &view.request).await, ..request(app, view, now) }
@@ -24,10 +27,14 @@ pub fn request(app: &App, view: &RequestView, now: Timestamp) -> Card {
         card.fields.insert(card.points(), budgets);
     }
     let Some(quorum) = wanted_votes(view, now) else { return card };
-    let on_call = app.policy.current().on_call(&quorum.groups);
+    let policy = app.policy.current();
+    let on_call: Vec<String> = policy.on_call(&quorum.groups).iter().map(ToString::to_string).collect();
+    let mut voters = policy.other_voters(&view.request.ask.person, &quorum.groups);
+    voters.retain(|name| view.votes.iter().all(|vote| vote.person.0 != *name));
     if !on_call.is_empty() {
-        let names = on_call.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        card.fields.insert(card.points(), ("On call now".into(), names));
+        card.fields.insert(card.points(), ("On call now".into(), on_call.join(", ")));
+    } else if (1..=MOST_NAMED).contains(&voters.len()) {
+        card.fields.insert(card.points(), ("Can approve".into(), voters.join(", ")));
     }
     card
 }

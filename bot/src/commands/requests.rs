@@ -15,7 +15,8 @@ const MOST: u32 = 20;
 pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     let filter = filter(&line.matches, &caller.who.person);
     let found = app.requests_for(&caller.who, filter, caller.now).await?.rows;
-    Ok(Reply::said(table("Requests", &found, "None. `requests --all` also shows those that have ended.")))
+    let none = "None. `requests --all` also shows those that have ended.";
+    Ok(Reply::said(table(app, "Requests", &found, none).await?))
 }
 
 pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
@@ -31,7 +32,8 @@ pub async fn history(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     app.may_query(&caller.who, &access, caller.now)?;
     let filter = RequestFilter { targets: vec![target.key()], limit: MOST, ..RequestFilter::default() };
     let found = app.requests_for(&caller.who, filter, caller.now).await?.rows;
-    let card = table(&format!("History of {target}"), &found, "There were no requests for it yet.");
+    let card =
+        table(app, &format!("History of {target}"), &found, "There were no requests for it yet.").await?;
     Ok(Reply::said(Card { guard: access.into(), ..card }))
 }
 
@@ -78,31 +80,35 @@ fn filter(matches: &clap::ArgMatches, me: &Person) -> RequestFilter {
 }
 
 /// Returns a card with a table of requests. An empty list has the title `none`.
-fn table(title: &str, requests: &[Request], none: &str) -> Card {
+async fn table(app: &App, title: &str, requests: &[Request], none: &str) -> Result<Card, Stop> {
+    let mut people = Vec::new();
+    for request in requests {
+        people.push(app.with_approvers(&request.ask.person.0, request.id).await?);
+    }
     let state = |request: &Request| match request.ask.not_before {
         Some(at) if request.state == RequestState::Approved => format!("starts {}", draw::time(at)),
         _ => request.state.as_str().replace('_', " "),
     };
-    let row = |request: &Request| {
+    let row = |(request, people): (&Request, String)| {
         vec![
             request.id.short(),
             draw::time(request.created_at),
             state(request),
-            request.ask.person.to_string(),
+            people,
             request.plan.target.cluster.clone(),
             request.plan.summary.clone(),
         ]
     };
     let header = ["id", "asked at", "state", "by", "cluster", "what"];
     let links = requests.iter().map(|request| format!("/requests/{}", request.id));
-    match requests {
+    Ok(match requests {
         [] => Card { text: Some(none.into()), ..Card::titled(Tone::Neutral, title) },
         some => Card {
-            table: Table::new(&header, some.iter().map(row), links),
+            table: Table::new(&header, some.iter().zip(people).map(row), links),
             footer: Some("`request <ID>` shows details.".into()),
             link: Some("/requests".into()),
             guard: Guard::all(some.iter().map(Guard::request)),
             ..Card::titled(Tone::Neutral, format!("{title} ({})", some.len()))
         },
-    }
+    })
 }

@@ -59,7 +59,8 @@ async fn list(app: &App, caller: &Caller, target: &Target) -> Result<Card, Stop>
     Ok(Card {
         table: Table::new(&["version", "since", "by", "changes"], versions.iter().map(row), []),
         footer: Some(format!(
-            "`versions {kind}/{name} {newest}` shows a version, `restore {kind}/{name} VERSION` goes back to it."
+            "`versions {kind}/{name} {newest}` shows a version, `restore {kind}/{name} VERSION` goes back to it. \
+             The revisions for `rollback --to` have other numbers, which `describe` lists."
         )),
         ..Card::titled(Tone::Neutral, title)
     })

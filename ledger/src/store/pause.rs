@@ -381,7 +381,9 @@ impl Ledger {
 
 fn not_asked() -> Refusal {
     Refusal::Policy {
-        reason: "This request does not need that decision now. Its card shows what it needs.".into(),
+        reason: "This request does not wait for that decision; its card shows what it needs. \
+                 To take back a finished change, use `rollback` or `restore`."
+            .into(),
     }
 }
 

@@ -244,7 +244,7 @@ impl Log {
         let summary = match need {
             _ if rule.name == NEW_ERROR => "A new error message.".into(),
             _ if rule.name == NEW_WARNING => "A new warning that repeats.".into(),
-            1 => "A log line matched.".into(),
+            1 => format!("A log line matched the rule \"{}\".", rule.name),
             _ => format!("{need} log lines matched within {within:#}."),
         };
         let finding = Finding {

@@ -274,6 +274,14 @@ async fn people_find_a_workload_and_every_page_is_accessible() {
     ann.is_accessible("the room").await;
     ann.picture("room.png").await;
     ann.press("a[data-search]").await;
+    let search = ann.find("#search input").await;
+    search.send_keys("checkout").await.expect("typing");
+    ann.find("#search a[href*='/deployment/checkout']").await;
+    // Enter opens the first result for the typed text, also before the list shows it.
+    search.clear().await.expect("an empty field");
+    search.send_keys(&format!("calendar{}", char::from(Key::Enter))).await.expect("typing");
+    ann.find("#menu a[href='/calendar'][aria-current]").await;
+    ann.press("a[data-search]").await;
     ann.find("#search input").await.send_keys("checkout").await.expect("typing");
     ann.press("#search a[href*='/deployment/checkout']").await;
     ann.find("#state").await;

@@ -2,7 +2,7 @@
 
 use super::{state::temporary, time, title::image_change, upper};
 use crate::cards::card::POINTS;
-use ledger::{Phase, RequestState, RequestView, StepRecord, StepState, Verdict};
+use ledger::{Phase, PodChange, RequestState, RequestView, StepRecord, StepState, Verdict};
 use std::collections::BTreeSet;
 
 /// Length in bytes from which a diff gets a warning, because chats show only a part of it.
@@ -14,7 +14,9 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     let (ask, plan, blast) = (&request.ask, &request.plan, &request.plan.blast);
     let impact = blast.words();
     let undo = if plan.undo.is_empty() { ", cannot be undone" } else { "" };
-    let mut all = vec![(POINTS[0], format!("{impact}, {} risk{undo}", plan.risk))];
+    // Next to an incident, a bare number of pods would look like the size of the outage.
+    let affects = if blast.pods > 0 && blast.change == PodChange::Replaced { "changes " } else { "" };
+    let mut all = vec![(POINTS[0], format!("{affects}{impact}, {} risk{undo}", plan.risk))];
     all.extend(blast.notes.iter().map(|note| (POINTS[1], upper(note))));
     if request.state == RequestState::Awaiting && plan.diff.len() > LONG_DIFF {
         let lines = plan.diff.lines().count();

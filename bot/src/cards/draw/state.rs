@@ -184,7 +184,7 @@ fn missing(so_far: &Tally) -> Option<String> {
 }
 
 /// Returns the names of the approvers, such as `bob and cat`.
-pub(super) fn approved_by(view: &RequestView) -> Option<String> {
+pub fn approved_by(view: &RequestView) -> Option<String> {
     let approvals = view.votes.iter().filter(|vote| vote.verdict == Verdict::Approve);
     let names: Vec<&str> = approvals.map(|vote| vote.person.0.as_str()).collect();
     (!names.is_empty()).then(|| names.join(" and "))

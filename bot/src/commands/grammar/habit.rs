@@ -67,8 +67,13 @@ pub fn translate(words: &[Word]) -> Option<Vec<String>> {
         ("rollout", "restart") => (&["restart"], 2),
         ("rollout", "pause") => (&["pause"], 2),
         ("rollout", "resume") => (&["resume"], 2),
-        ("rollout", "history") => (&["history"], 2),
-        ("rollout", "status") => (&["describe"], 2),
+        ("rollout", "history" | "status") => (&["describe"], 2),
+        ("helm", "list" | "ls") => (&["releases"], 2),
+        ("helm", "status" | "history") => (&["release"], 2),
+        ("helm", "install") => (&["helm-install"], 2),
+        ("helm", "upgrade") => (&["helm-upgrade"], 2),
+        ("helm", "uninstall") => (&["helm-uninstall"], 2),
+        ("ack" | "acknowledge", _) => (&["take"], 1),
         ("set", "image") => (&["set-image"], 2),
         ("set", "resources") => (&["set-resources"], 2),
         ("delete", "pod" | "pods" | "po") => (&["delete-pod"], 2),
@@ -91,6 +96,25 @@ pub fn translate(words: &[Word]) -> Option<Vec<String>> {
     quote_reason(&mut texts);
     drop(texts.splice(..0, glass));
     (texts != typed).then_some(texts)
+}
+
+/// Explains a habit from shells or chats for which Petrel has no command.
+pub fn advice(words: &[Word]) -> Option<&'static str> {
+    if words.iter().any(|word| word.text == "|") {
+        return Some("Petrel has no pipes. `find TEXT` searches objects, and `events --text` events.");
+    }
+    match words.iter().map(|word| word.text.as_str()).find(|text| !is_kubectl(text))? {
+        "use" | "config" | "kubectx" | "kubens" => {
+            Some("There is nothing to switch: name cluster and namespace with `-c` and `-n`.")
+        }
+        "exec" | "ssh" | "debug" | "attach" => {
+            Some("Petrel opens no shell. `logs` and `describe` show what a pod does.")
+        }
+        text if text.starts_with('@') => {
+            Some("Petrel reads only commands. Approvers see waiting requests below “Needs you”.")
+        }
+        _ => None,
+    }
 }
 
 /// Renames or removes kubectl options that are different in Petrel.
@@ -137,6 +161,6 @@ fn quote_reason(texts: &mut Vec<String>) {
     }
 }
 
-fn is_kubectl(word: &str) -> bool {
+pub fn is_kubectl(word: &str) -> bool {
     matches!(word, "kubectl" | "k")
 }

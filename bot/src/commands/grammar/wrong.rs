@@ -254,7 +254,14 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
             let all = entries();
             let names = all.iter().map(|entry| entry.name()).chain([BREAK_GLASS]);
             let wrong = Wrong::at(&typed, words, format!("there is no command '{typed}'"));
+            if let Some(advice) = habit::advice(words) {
+                return wrong.hint(advice.into());
+            }
             match (habit::translate(words), nearest(&typed, names)) {
+                (Some(texts), _) if habit::is_kubectl(&typed) || typed == "helm" => {
+                    let message = "Petrel has its own command for this".into();
+                    Wrong { message, near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }
+                }
                 (Some(texts), _) => {
                     Wrong { near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }
                 }
@@ -277,15 +284,23 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
         }
         ErrorKind::UnknownArgument => {
             let wrong = Wrong::at(&first, words, format!("'{first}' is one word too many for {command}"));
-            match habit::translate(words) {
-                Some(texts) => Wrong { corrected: Some(texts.into()), ..wrong },
-                None => wrong.hint("A text of several words needs quotes: --why \"flash sale\".".into()),
+            match (habit::advice(words), habit::translate(words)) {
+                (Some(advice), _) => wrong.hint(advice.into()),
+                (None, Some(texts)) => Wrong { corrected: Some(texts.into()), ..wrong },
+                (None, None) => {
+                    wrong.hint("A text of several words needs quotes: --why \"flash sale\".".into())
+                }
             }
         }
         ErrorKind::MissingRequiredArgument => {
             let wrong = Wrong::missing(format!("{command} also needs {}", argument.join(" and ")));
             let wants_why = matches!(argument.as_slice(), [missing] if missing.starts_with("--why"));
-            if wants_why { wrong.lacks(Lacks::Reason) } else { wrong }
+            match command {
+                _ if wants_why => wrong.lacks(Lacks::Reason),
+                "approve" | "deny" | "cancel" => wrong.hint("`requests` lists the open requests.".into()),
+                "take" => wrong.hint("`incidents` lists the open incidents.".into()),
+                _ => wrong,
+            }
         }
         ErrorKind::InvalidValue if value.is_empty() => {
             Wrong::new(format!("{first} needs a value"), find_option(words, tree.as_ref(), &first))

@@ -93,7 +93,7 @@ pub(super) async fn list(
                 (choice("Cluster of the request", "cluster", &asked.cluster, clusters))
                 label { span { "Until" } input type="date" name="until" value=(visible::line(&asked.until)); }
                 label { span { "Identity" } input name="actor" value=(asked.actor) placeholder="console:ann" maxlength="200"; }
-                label { span { "Event, or how it begins" } input name="kind" value=(asked.kind) placeholder="vote." maxlength="100"; }
+                label { span { "Event" } input name="kind" value=(asked.kind) placeholder="vote." maxlength="100"; }
                 label { span { "Request" } input name="request" value=(asked.request) placeholder="1f3c9a2b" maxlength="36"; }
                 button.button { "Filter" }
             }

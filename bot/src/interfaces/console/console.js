@@ -52,9 +52,11 @@
     // Keep the answer to a click only while the state of the card is the same.
     const state = (root) => find("[data-status]", root)?.textContent;
     if (told && place && !place.hasChildNodes() && state(old) === state(fresh)) place.append(...told.childNodes);
+    // If the focused button is gone, continue at its card instead of the top of the page.
+    if (!focus && old.contains(document.activeElement)) (focus = fresh).tabIndex = -1;
     localise(fresh);
     old.replaceWith(fresh);
-    if (focus) focus.focus();
+    focus?.focus({ preventScroll: focus === fresh });
   };
 
   // --- Sending a form. Throws an error with the server's explanation if the server refuses the
@@ -317,9 +319,13 @@
     });
     let pause = 0;
     field.addEventListener("input", () => { clearTimeout(pause); pause = setTimeout(look, 80); });
-    find("form", search).addEventListener("submit", (event) => {
+    find("form", search).addEventListener("submit", async (event) => {
+      event.preventDefault();
+      // The list can still show the results for an earlier text.
+      clearTimeout(pause);
+      await look();
       const first = find("a", results);
-      if (first) { event.preventDefault(); first.click(); }
+      if (first) first.click(); else event.target.submit();
     });
     search.addEventListener("click", (event) => { if (event.target === search) search.close(); });
     search.addEventListener("keydown", (event) => {

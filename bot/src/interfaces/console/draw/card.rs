@@ -5,7 +5,7 @@ use super::{
     parts::{block, cluster_badge, code, local, time, tone},
     prose::prose,
 };
-use crate::cards::{Button, Card, StepLine, Table, draw::time_at, quoted, visible};
+use crate::cards::{Button, Card, PAST, StepLine, Table, draw::time_at, quoted, visible};
 use ledger::RequestId;
 use maud::{Markup, html};
 use uuid::Uuid;
@@ -117,6 +117,10 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
         _ => card.fields.len(),
     };
     let (first, more) = card.fields.split_at(shown);
+    // The incident below a fix is folded, but approvers need to know what has caused it.
+    let folded = card.incident.iter().filter(|_| is_short).flat_map(|incident| &incident.fields);
+    let causes = folded.filter(|(label, _)| label == PAST[0]);
+    let first: Vec<_> = causes.chain(first).cloned().collect();
     // Omit the footer on an incident's page. It names a command whose answer the page already
     // shows.
     let footer = card.footer.as_deref().filter(|_| clicks.from != "incident");
@@ -127,7 +131,7 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
     };
     html! {
         (sentences(card))
-        (fields(first))
+        (fields(&first))
         @if !is_short { (evidence(card)) }
         @if let Some(block) = above { (code(&block.language, &block.text)) }
         @if !card.steps.is_empty() { (steps(&card.steps)) }
@@ -359,6 +363,20 @@ mod tests {
         let drawn = drawn.into_string();
         assert!(drawn.contains("<a href=\"/a\"><time datetime=\"2026-12-24T18:51:02Z\""), "{drawn}");
         assert!(drawn.contains("<a href=\"/b\">2026-12-24 18:51:02 UTC, web</a>"), "{drawn}");
+    }
+
+    #[test]
+    fn the_cause_of_an_incident_comes_before_the_buttons_of_its_fix() {
+        let fields = vec![(PAST[0].to_string(), "a new image".to_string())];
+        let fix = Card {
+            incident: Some(Box::new(Card { fields, ..Card::titled(Tone::Bad, "Sick") })),
+            status: Some("Needs 1 approval".into()),
+            buttons: vec![Button::command("send", "Send", "help".into())],
+            ..Card::titled(Tone::Waiting, "Roll back")
+        };
+        let clicks = Clicks { csrf: String::new(), room: String::new(), from: "room" };
+        let drawn = card(&fix, &clicks, None).into_string();
+        assert!(drawn.find("a new image").unwrap() < drawn.find("actions for").unwrap(), "{drawn}");
     }
 
     #[test]

@@ -102,7 +102,9 @@ pub fn menu(menu: &Menu, here: Option<Here<'_>>) -> Markup {
                 p.top { a href="/" { "Needs you" } @if !menu.needs.is_empty() { span.count { (menu.needs.len()) } } }
                 @if is_empty { p { "Nothing right now" } } @else { ul {
                     @for need in menu.needs.iter().take(MOST_NEEDS).chain(&menu.news) {
-                        li { a href=(need.link) data-need { strong { (prose(&need.verb)) ":" } " " (visible::line(&need.what)) } }
+                        li { a href=(need.link) data-need { strong { (prose(&need.verb)) ":" } " " (visible::line(&need.what))
+                            @if !need.cluster.is_empty() { " in " (visible::line(&need.cluster)) }
+                        } }
                     }
                 } }
                 button.button.quiet type="button" data-notify hidden { "Notify me" }

@@ -32,7 +32,7 @@ pub fn row(request: &Request, production: bool) -> Markup {
             }
             div.where { (state_pill(request)) (cluster_badge(&request.plan.target.cluster, production)) }
             p.small {
-                (visible::line(&request.ask.person.0)) " · " (time(request.created_at)) " · " code.id data-copy { (request.id.short()) }
+                "requested by " (visible::line(&request.ask.person.0)) " · " (time(request.created_at)) " · " code.id data-copy { (request.id.short()) }
                 @if let Some(note) = &request.note { " · " (prose(note)) }
             }
         }

@@ -1,0 +1,81 @@
+//! Reads the earlier pod templates of a workload.
+//! Kubernetes stores them as ReplicaSets, or as ControllerRevisions for other workloads.
+
+use super::pods::{controller, text};
+use super::selector::Selector;
+use crate::cluster::{Cluster, ClusterError};
+use jiff::Timestamp;
+use serde_json::Value;
+
+/// A label that the Deployment controller adds to pods, but not to the template of the Deployment.
+const HASH_LABEL: &str = "pod-template-hash";
+/// ReplicaSets have this annotation if a Deployment used them again. Example: `1,3`.
+const EARLIER_NUMBERS: &str = "deployment.kubernetes.io/revision-history";
+const MOST: u32 = 500;
+
+pub struct PodRevision {
+    pub number: u64,
+    pub template: Value,
+    /// The annotation `kubernetes.io/change-cause`, or an empty text.
+    pub cause: String,
+    /// How many pods run this revision now. Always 0 except for Deployments.
+    pub pods: u32,
+    pub made: Timestamp,
+    /// The first number that Kubernetes gave this revision.
+    /// A Deployment gives a revision a new number when it uses it again.
+    pub first: u64,
+}
+
+/// Returns the revisions of a workload, oldest first.
+pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRevision>, ClusterError> {
+    let namespace = workload["metadata"]["namespace"].as_str();
+    let selector = Selector::of(&workload["spec"]["selector"]).unwrap_or_default().to_string();
+    let is_deployment = workload["kind"] == "Deployment";
+    let (kind, labels) =
+        if is_deployment { ("ReplicaSet", Some(selector.as_str())) } else { ("ControllerRevision", None) };
+    let history = cluster.list("apps/v1", kind, namespace, labels, None, MOST).await?;
+    let mut revisions: Vec<PodRevision> = history
+        .iter()
+        .filter(|object| controller(object).is_some_and(|owner| owner["uid"] == workload["metadata"]["uid"]))
+        .filter_map(|object| {
+            let number: u64 = if is_deployment {
+                object["metadata"]["annotations"]["deployment.kubernetes.io/revision"]
+                    .as_str()?
+                    .parse()
+                    .ok()?
+            } else {
+                object["revision"].as_u64()?
+            };
+            let earlier = object["metadata"]["annotations"][EARLIER_NUMBERS].as_str();
+            Some(PodRevision {
+                number,
+                template: canonical(if is_deployment {
+                    &object["spec"]["template"]
+                } else {
+                    &object["data"]["spec"]["template"]
+                }),
+                cause: text(object, "/metadata/annotations/kubernetes.io~1change-cause"),
+                pods: object["status"]["replicas"].as_u64().unwrap_or(0) as u32,
+                made: text(object, "/metadata/creationTimestamp").parse().unwrap_or_default(),
+                first: earlier.and_then(|numbers| numbers.split(',').next()?.parse().ok()).unwrap_or(number),
+            })
+        })
+        .collect();
+    revisions.sort_by_key(|revision| revision.number);
+    Ok(revisions)
+}
+
+/// Returns the template without the fields that controllers add to their copies.
+pub fn canonical(template: &Value) -> Value {
+    let mut template = template.clone();
+    if let Some(fields) = template.as_object_mut() {
+        fields.remove("$patch");
+        if let Some(metadata) = fields.get_mut("metadata").and_then(Value::as_object_mut) {
+            metadata.remove("creationTimestamp");
+            if let Some(labels) = metadata.get_mut("labels").and_then(Value::as_object_mut) {
+                labels.remove(HASH_LABEL);
+            }
+        }
+    }
+    template
+}
