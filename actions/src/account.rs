@@ -41,13 +41,25 @@ pub fn file_with(context: &str, files: &Path) -> Result<PathBuf, String> {
     Err(format!("there is no context {context} in {}; {known}", files.display()))
 }
 
+/// What [`create`] lets the account do.
+pub struct Roles {
+    /// Leave out the role for changes.
+    pub is_read_only: bool,
+    /// Replace the roles of an existing account. Somebody may have removed rights from them.
+    pub replaces: bool,
+    /// The people whom Petrel may impersonate.
+    pub people: Vec<KubernetesUser>,
+}
+
 /// Creates or updates the service account with its roles and a token that does not expire.
-/// `read_only` leaves out the role for changes. Petrel may impersonate `people`.
-/// Returns a kubeconfig with the token.
-pub async fn create(admin: &ClusterConfig, read_only: bool, people: Vec<KubernetesUser>) -> Result<String> {
+/// Returns a kubeconfig with the token, and whether the account has kept its earlier roles.
+pub async fn create(admin: &ClusterConfig, roles: Roles) -> Result<(String, bool)> {
+    let Roles { is_read_only, replaces, people } = roles;
     let cluster = Clusters::new(vec![admin.clone()]).get(&admin.name)?;
+    let keeps = !replaces && cluster.find(&rbac("ClusterRole", "petrel-read")).await?.is_some();
+    let kept: &[&str] = if keeps { &["petrel-read", "petrel-change"] } else { &[] };
     let other = |message: String| ClusterError::Other { cluster: admin.name.clone(), message };
-    let unwanted = [("petrel-change", read_only), ("petrel-impersonate", people.is_empty())];
+    let unwanted = [("petrel-change", is_read_only), ("petrel-impersonate", people.is_empty())];
     let unwanted = unwanted.into_iter().filter_map(|(role, unwanted)| unwanted.then_some(role));
     let unwanted: Vec<&str> = unwanted.collect();
     let manifest = NeededRights::by_all().and_impersonating(people).manifest();
@@ -57,7 +69,8 @@ pub async fn create(admin: &ClusterConfig, read_only: bool, people: Vec<Kubernet
         "apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/service-account-token",
         "metadata": {"name": TOKEN, "namespace": NAME, "annotations": {"kubernetes.io/service-account.name": NAME}},
     });
-    let is_wanted = |object: &&Value| !unwanted.iter().any(|role| object["metadata"]["name"] == **role);
+    let is_wanted =
+        |object: &&Value| !unwanted.iter().chain(kept).any(|role| object["metadata"]["name"] == **role);
     for object in objects.iter().filter(is_wanted).chain([&token]) {
         cluster.patch(&ObjectRef::of(object), PatchKind::Apply, object, false).await?;
     }
@@ -70,7 +83,7 @@ pub async fn create(admin: &ClusterConfig, read_only: bool, people: Vec<Kubernet
             secret["data"]["token"].as_str().and_then(|text| BASE64_STANDARD.decode(text).ok())
         {
             let token = String::from_utf8(token).map_err(|error| other(error.to_string()))?;
-            return kubeconfig(admin, token).map_err(other);
+            return Ok((kubeconfig(admin, token).map_err(other)?, keeps));
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }

@@ -209,6 +209,7 @@ pub fn start(app: &App, tasks: &TaskTracker) {
             worker: app.worker.clone(),
             concurrency: app.config.runner.concurrency,
             lease: app.config.runner.lease,
+            stable_for: app.config.runner.stable_for,
         };
         let runner = Runner {
             ledger: app.ledger.clone(),

@@ -45,3 +45,11 @@ tests:
       - {alertname: PetrelAnswersSlowly, eval_time: 30m}
       - {alertname: PetrelRunsStartLate, eval_time: 30m}
       - {alertname: PetrelRunUnknown, eval_time: 30m}
+
+  - name: the last value of a deleted pod raises no alert
+    interval: 1m
+    input_series:
+      - {series: 'petrel_undelivered_cards{pod="old"}', values: 1 stale}
+      - {series: 'petrel_undelivered_cards{pod="new"}', values: 0x20}
+    alert_rule_test:
+      - {alertname: PetrelCardsNotDelivered, eval_time: 8m, exp_alerts: []}

@@ -452,7 +452,7 @@ async fn the_api_description_lists_every_call_and_probes_and_metrics_work() {
     let (_, metrics) = text("/metrics").await;
     assert!(metrics.contains("petrel_requests{state=\"awaiting\"} 1"), "{metrics}");
     env.app.ledger.clone().close().await;
-    let told = (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer\n".to_string());
+    let told = (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer, or is empty\n".to_string());
     assert_eq!(text("/readyz").await, told, "strangers learn nothing about the database");
     env.app.stop.cancel();
     assert_eq!(text("/readyz").await.1, "stopping\n");

@@ -87,6 +87,7 @@ pub fn app_under(ledger: Ledger, config: &str, policy: impl FnOnce() -> PolicyHa
     let config = format!("[database]\nprivate = \"unused\"\n[policy]\nfile = \"unused\"\n{config}");
     let env = |name: &str| (!name.starts_with("PETREL") && !name.starts_with("OTEL")).then(|| token(name));
     let mut config = Config::parse(Path::new("/petrel.toml"), &config, &env).unwrap();
+    config.runner.stable_for = std::time::Duration::ZERO;
     config.sandbox.program = env!("CARGO_BIN_EXE_petrel").into();
     App::new(config, ledger, policy(), CancellationToken::new())
 }

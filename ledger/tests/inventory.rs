@@ -50,6 +50,17 @@ fn cart() -> Target {
 }
 
 #[tokio::test]
+async fn a_tool_that_wrote_before_the_previous_version_is_not_the_author() {
+    let (ledger, _) = fresh("inventory_author").await;
+    store(&ledger, vec![seen("Deployment", "cart", 1, deployment("cart:1", 2), 5)], &[], 5).await;
+    let mut changed = seen("Deployment", "cart", 1, deployment("cart:2", 2), 9);
+    changed.configurations[0].at = at(1);
+    store(&ledger, vec![changed], &[], 9).await;
+    let versions = ledger.versions(&VersionFilter::of(&cart(), 9)).await.unwrap();
+    assert_eq!((versions[0].manager.as_str(), versions[0].at), ("", at(9)));
+}
+
+#[tokio::test]
 async fn a_version_is_stored_only_if_the_configuration_has_changed() {
     let (ledger, _) = fresh("inventory_versions").await;
     let change = async |uid, image: &str, replicas, is_scaled, second| {

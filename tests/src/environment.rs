@@ -419,6 +419,7 @@ cluster = "test"
 
 [runner]
 concurrency = {concurrency}
+stable_for = "0s"
 {lease}
 
 {people}

@@ -129,7 +129,9 @@ pub(super) fn limits(facts: &Facts) -> Vec<Finding> {
     containers(workloads(facts), &NO_LIMITS, |pod, container| {
         let wanted = [("requests", "cpu"), ("requests", "memory"), ("limits", "memory")];
         let is_missing = |(what, of): &(&str, &str)| {
-            [pod, container].iter().all(|one| one["resources"][*what][*of].is_null())
+            // Kubernetes copies a limit to a missing request.
+            let has = |what: &str| [pod, container].iter().any(|one| !one["resources"][what][*of].is_null());
+            !has(what) && !has("limits")
         };
         let missing = wanted.iter().filter(|one| is_missing(one));
         let missing: Vec<String> =

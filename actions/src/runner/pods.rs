@@ -2,7 +2,9 @@
 
 use super::condition::{Holding, observed};
 use super::effect::uid;
+use crate::json::items;
 use crate::objects::canonical;
+use jiff::Timestamp;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -52,6 +54,53 @@ pub(super) fn not_crash_looping(pods: &[&Value], sightings: &mut Sightings, elap
             } else {
                 Holding::Waiting(words)
             });
+        }
+    }
+    worst
+}
+
+/// Waits until new containers have run for `stable_for`. Call this after the rollout is complete.
+///
+/// A container without a readiness probe is ready as soon as it starts, even if it crashes a moment
+/// later. A container with a probe must only wait after a restart.
+pub(super) fn stable(
+    pods: &[&Value],
+    sightings: &mut Sightings,
+    stable_for: Duration,
+    (now, elapsed): (Timestamp, Duration),
+) -> Holding {
+    let mut worst = Holding::Holds;
+    // Evicted pods keep their ended containers for ever.
+    for pod in pods.iter().filter(|pod| pod["status"]["phase"] == "Running") {
+        for status in items(&pod["status"]["containerStatuses"]) {
+            let (name, container) = (text(pod, "/metadata/name"), text(status, "/name"));
+            let (name, container) = (name.unwrap_or("a pod"), container.unwrap_or("a container"));
+            let restarts = status["restartCount"].as_i64().unwrap_or(0);
+            if let Some(code) = status["state"]["terminated"]["exitCode"].as_i64() {
+                let words = format!("container {container} of pod {name} ended with exit code {code}");
+                worst = worst.worse(Holding::Waiting(words));
+                continue;
+            }
+            let has_probe = items(&pod["spec"]["containers"])
+                .any(|spec| spec["name"] == container && spec["readinessProbe"].is_object());
+            let started = text(status, "/state/running/startedAt").and_then(|at| at.parse().ok());
+            let age = started.map(|at| Duration::try_from(now.duration_since(at)).unwrap_or_default());
+            if has_probe && restarts == 0 || age.is_none_or(|age| age >= stable_for) {
+                continue;
+            }
+            // Also measure the time here, because the node's clock can be ahead. All first starts
+            // share one time, because an autoscaler can add pods all the time.
+            let (pod, reason) = (if restarts > 0 { name } else { "" }.into(), format!("start {restarts}"));
+            let first =
+                *sightings.entry(Trouble { pod, container: container.into(), reason }).or_insert(elapsed);
+            if elapsed.saturating_sub(first) < stable_for {
+                let seconds = stable_for.as_secs();
+                let words = format!(
+                    "checking that the pods keep running for {seconds} s{}",
+                    detail(status, restarts)
+                );
+                worst = worst.worse(Holding::Waiting(words));
+            }
         }
     }
     worst
@@ -187,6 +236,31 @@ mod tests {
         assert_eq!(not_crash_looping(&[&well], &mut Sightings::new(), Duration::ZERO), Holding::Holds);
         let starting = pod("p", "rs", "h", "t", waiting("ContainerCreating"), 0);
         assert_eq!(not_crash_looping(&[&starting], &mut Sightings::new(), Duration::ZERO), Holding::Holds);
+    }
+
+    #[test]
+    fn a_ready_container_without_a_probe_must_keep_running() {
+        let check = |pod: &Value, sightings: &mut Sightings, second: u64| {
+            let now = (Timestamp::from_second(second as i64).unwrap(), Duration::from_secs(second));
+            stable(&[pod], sightings, Duration::from_secs(15), now) == Holding::Holds
+        };
+        let started = |second: i64, restarts| {
+            let state = json!({"running": {"startedAt": Timestamp::from_second(second).unwrap()}});
+            let mut pod = pod("p", "rs", "h", "t", state, restarts);
+            pod["status"]["phase"] = "Running".into();
+            pod
+        };
+        let seen = &mut Sightings::new();
+        assert!(!check(&started(0, 0), seen, 1) && !check(&started(0, 0), seen, 9));
+        assert!(!check(&started(10, 1), seen, 17), "the time begins again after a crash");
+        assert!(check(&started(10, 1), seen, 25));
+        assert!(check(&started(9_000, 0), seen, 16), "a wrong clock or more new pods add no time");
+
+        let mut probed = started(0, 0);
+        probed["spec"] = json!({"containers": [{"name": "app", "readinessProbe": {}}]});
+        assert!(check(&probed, &mut Sightings::new(), 1));
+        probed["status"]["containerStatuses"][0]["state"] = json!({"terminated": {"exitCode": 1}});
+        assert!(!check(&probed, &mut Sightings::new(), 1));
     }
 
     #[test]

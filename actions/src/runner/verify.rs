@@ -166,13 +166,16 @@ impl Attempt<'_> {
             return worst;
         }
         watched.listed = elapsed;
+        let is_complete = worst == Holding::Holds;
+        let stable_for = Some(self.runner.config.stable_for).filter(|time| is_complete && !time.is_zero());
         for condition in conditions {
             let Condition::NotCrashLooping { object } = condition else { continue };
             if let Some((_, Ok(Some(workload)))) = read.iter().find(|(known, _)| *known == object)
                 && condition::look(condition, Some(workload), None) == Holding::Holds
             {
                 let found =
-                    crash_loops(&self.cluster, object, workload, &mut watched.sightings, elapsed).await;
+                    crash_loops(&self.cluster, object, workload, &mut watched.sightings, stable_for, elapsed)
+                        .await;
                 worst = worst.worse(found);
             }
         }
@@ -193,21 +196,22 @@ struct VerifyState {
     listed: Duration,
 }
 
+/// Checks the pods of the newest revision. With `stable_for`, they must also keep running.
 async fn crash_loops(
     cluster: &Cluster,
     object: &ObjectRef,
     workload: &Value,
     sightings: &mut Sightings,
+    stable_for: Option<Duration>,
     elapsed: Duration,
 ) -> Holding {
     let listed = match pods_of(cluster, object, workload).await {
         Ok(listed) => listed,
         Err(error) => return Holding::Inconclusive(format!("its pods cannot be listed: {error}")),
     };
-    if !listed.iter().any(pods::in_trouble) {
+    if stable_for.is_none() && !listed.iter().any(pods::in_trouble) {
         return Holding::Holds;
     }
-    // Find the pods of the newest revision only if some pod has a problem.
     let sets = match (object.kind.as_str(), Selector::of(&workload["spec"]["selector"])) {
         ("Deployment", Some(selector)) => {
             let (namespace, selector) = (object.namespace.as_deref(), selector.to_string());
@@ -218,7 +222,10 @@ async fn crash_loops(
     match sets {
         Ok(sets) => {
             let newest = pods::of_newest_revision(&object.kind, workload, &listed, &sets);
-            pods::not_crash_looping(&newest, sightings, elapsed)
+            let crashes = pods::not_crash_looping(&newest, sightings, elapsed);
+            let now = (Timestamp::now(), elapsed);
+            crashes
+                .worse(stable_for.map_or(Holding::Holds, |time| pods::stable(&newest, sightings, time, now)))
         }
         Err(error) => Holding::Inconclusive(format!("its replica sets cannot be listed: {error}")),
     }

@@ -17,6 +17,8 @@ pub struct RunnerConfig {
     pub concurrency: usize,
     /// A worker without a heartbeat for this long counts as dead.
     pub lease: Duration,
+    /// How long a new container without a readiness probe must run before a change is verified.
+    pub stable_for: Duration,
 }
 
 #[derive(Clone)]

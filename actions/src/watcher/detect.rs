@@ -36,12 +36,18 @@ pub(super) fn in_pod(pod: &Value, now: Timestamp) -> Vec<Sighting> {
     for status in containers.iter().flat_map(|pointer| list(pod, pointer)) {
         let (name, reason) = (text(status, "/name"), text(status, "/state/waiting/reason"));
         let message = text(status, "/state/waiting/message");
+        let scheduled = condition(pod, "PodScheduled").and_then(|one| time(one, "/lastTransitionTime"));
+        let scheduled = scheduled.unwrap_or(now);
         if reason == "CrashLoopBackOff" {
             let last = time(status, "/lastState/terminated/finishedAt");
             found.push(sighting(ProblemKind::CrashLoopBackOff, name, message, last.unwrap_or(now)));
         } else if IMAGE.contains(&reason) {
-            let since = condition(pod, "PodScheduled").and_then(|one| time(one, "/lastTransitionTime"));
-            found.push(sighting(ProblemKind::ImagePullBackOff, name, message, since.unwrap_or(now)));
+            found.push(sighting(ProblemKind::ImagePullBackOff, name, message, scheduled));
+        } else if matches!(reason, "CreateContainerConfigError" | "CreateContainerError") {
+            // Tools often create a Secret shortly after the pods that need it.
+            let report_at = scheduled.saturating_add(RETRIES).unwrap_or(Timestamp::MAX);
+            let sighting = sighting(ProblemKind::CreateContainerConfigError, name, message, scheduled);
+            found.push(Sighting { report_at, ..sighting });
         }
         let killed = ["/state/terminated", "/lastState/terminated"]
             .into_iter()
@@ -221,6 +227,9 @@ mod tests {
         assert_eq!(problem.since.to_string(), "2026-11-21T11:59:00Z");
         let image = problems_with_status(container(waits("ErrImagePull"), json!({})));
         assert_eq!(names(&image), ["ImagePullBackOff"]);
+        let config = problems_with_status(container(waits("CreateContainerConfigError"), json!({})));
+        assert_eq!(names(&config), ["CreateContainerConfigError"]);
+        assert!(config[0].report_at > config[0].problem.since);
         let runs = || json!({"running": {}});
         let killed = problems_with_status(container(runs(), end("OOMKilled", "2026-11-21T11:55:00Z")));
         assert_eq!(names(&killed), ["OOMKilled"]);

@@ -9,6 +9,8 @@ pub enum ProblemKind {
     CrashLoopBackOff,
     OomKilled,
     ImagePullBackOff,
+    /// A container cannot be created, for example because a Secret or ConfigMap is missing.
+    CreateContainerConfigError,
     Unschedulable,
     NodeNotReady,
     /// A node runs out of memory, disk space or process ids.
@@ -23,10 +25,11 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [ProblemKind; 10] = [
+    pub const ALL: [ProblemKind; 11] = [
         ProblemKind::CrashLoopBackOff,
         ProblemKind::OomKilled,
         ProblemKind::ImagePullBackOff,
+        ProblemKind::CreateContainerConfigError,
         ProblemKind::Unschedulable,
         ProblemKind::NodeNotReady,
         ProblemKind::NodePressure,
@@ -42,6 +45,7 @@ impl ProblemKind {
             ProblemKind::CrashLoopBackOff => "CrashLoopBackOff",
             ProblemKind::OomKilled => "OOMKilled",
             ProblemKind::ImagePullBackOff => "ImagePullBackOff",
+            ProblemKind::CreateContainerConfigError => "CreateContainerConfigError",
             ProblemKind::Unschedulable => "Unschedulable",
             ProblemKind::NodeNotReady => "NodeNotReady",
             ProblemKind::NodePressure => "NodePressure",

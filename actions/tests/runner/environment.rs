@@ -91,6 +91,7 @@ pub struct Parts {
     /// The key file of this replica.
     pub keys: Keys,
     pub configs: Vec<ClusterConfig>,
+    pub stable_for: Duration,
     policy: PolicyHandle,
 }
 
@@ -100,7 +101,12 @@ impl Parts {
             ledger: connect(&self.url, self.keys).await,
             clusters: Clusters::new(self.configs),
             policy: self.policy,
-            config: RunnerConfig { worker: worker.into(), concurrency: 16, lease },
+            config: RunnerConfig {
+                worker: worker.into(),
+                concurrency: 16,
+                lease,
+                stable_for: self.stable_for,
+            },
             starts: Histogram::new([1.0]),
             rooms: BTreeMap::new(),
             sandbox: Sandbox::default(),
@@ -192,6 +198,7 @@ impl Environment {
     /// Returns the parts of a runner, to start it in another thread.
     pub fn parts(&self) -> Parts {
         Parts {
+            stable_for: Duration::ZERO,
             url: self.url.clone(),
             keys: test_keys(),
             configs: vec![self.config.clone()],

@@ -24,6 +24,21 @@ async fn an_image_that_crashes_is_undone() {
 }
 
 #[tokio::test]
+async fn pods_without_a_readiness_probe_are_not_trusted_at_once() {
+    let env = Environment::new("runner_stable").await;
+    env.deployment("checkout", 2).await;
+    let mut parts = env.parts();
+    parts.stable_for = Duration::from_secs(40);
+    let _runner = parts.runner("w1", Duration::from_secs(5)).await;
+    let id = env.ask("set-image deploy/checkout app=shop/app:2").await;
+    eventually("the check of the ready pods", || async {
+        let progress = env.view(id).await.run.and_then(|run| run.progress);
+        progress.is_some_and(|line| line.starts_with("checking that the pods keep running for 40 s"))
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn undoing_the_restart_of_a_crashing_workload_does_not_wait_for_its_rollout() {
     let env = Environment::new("runner_crashed_before").await;
     env.practice.apply(deployment("checkout", 1, "crash"));

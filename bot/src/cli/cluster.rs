@@ -37,6 +37,9 @@ pub struct AddArgs {
     /// Give Petrel only read access
     #[arg(long)]
     read_only: bool,
+    /// Replace the roles of an existing account by the default ones, for example after an upgrade
+    #[arg(long)]
+    replace_roles: bool,
     /// Make people's queries and requests in their own names, with their own rights in the cluster
     #[arg(long, conflicts_with = "read_only")]
     impersonate: bool,
@@ -105,11 +108,14 @@ impl AddArgs {
             false => Vec::new(),
         };
         let admin = home.reachable(name, &self.context)?;
-        let account = account::create(&admin, self.read_only, people);
-        let credentials = account
+        let roles = account::Roles { is_read_only: self.read_only, replaces: self.replace_roles, people };
+        let (credentials, has_kept_roles) = account::create(&admin, roles)
             .await
             .with_context(|| format!("cannot create an account with context {}", self.context))?;
         println!("created the account petrel/petrel with context {}", self.context);
+        if has_kept_roles {
+            println!("kept its existing roles; --replace-roles replaces them by the default ones");
+        }
 
         let mut labels: BTreeMap<&str, &str> = BTreeMap::from([("production", "true")]);
         labels.extend(self.labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));

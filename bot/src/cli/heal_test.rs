@@ -108,7 +108,7 @@ impl Simulation {
         let practice = practice(&kubeconfig).await?;
         let answers = cases.iter().flat_map(|case| case.promql.clone()).collect();
         let text = format!(
-            "[database]\nprivate = {:?}\n[policy]\nfile = \"unused\"\n\
+            "[database]\nprivate = {:?}\n[policy]\nfile = \"unused\"\n[runner]\nstable_for = \"0s\"\n\
              [[cluster]]\nname = \"test\"\nkubeconfig = {kubeconfig:?}\nlabels = {{ production = \"false\" }}\n\
              [cluster.prometheus]\nurl = \"{}\"\n",
             folder.path().join("database"),

@@ -139,11 +139,14 @@ pub struct Runner {
     /// Another replica takes over a run if its worker has not responded for this long.
     #[serde(deserialize_with = "required::deserialize")]
     pub lease: Duration,
+    /// How long a new container without a readiness probe must run before a change is verified.
+    #[serde(deserialize_with = "required::deserialize")]
+    pub stable_for: Duration,
 }
 
 impl Default for Runner {
     fn default() -> Runner {
-        Runner { concurrency: 8, lease: Duration::from_secs(15) }
+        Runner { concurrency: 8, lease: Duration::from_secs(15), stable_for: Duration::from_secs(15) }
     }
 }
 
@@ -152,6 +155,10 @@ impl Runner {
         match self {
             Runner { concurrency: 257.., .. } => Err("[runner] concurrency must be at most 256".into()),
             Runner { lease, .. } if lease.as_secs() == 0 => Err("[runner] lease must be at least 1 s".into()),
+            // A longer time could exceed the time limit of a verification.
+            Runner { stable_for, .. } if stable_for.as_secs() > 45 => {
+                Err("[runner] stable_for must be at most 45 s".into())
+            }
             fine => Ok(fine),
         }
     }

@@ -40,8 +40,9 @@ groups:
           summary: Petrel does not answer
           description: No replica reports metrics, so people cannot approve changes and Petrel heals nothing. Look at Petrel's pods and database.
 
+      # `max` comes first. Otherwise the last value of a deleted pod would count for the whole time.
       - alert: PetrelCommandsWait
-        expr: max(min_over_time(petrel_unhandled_events[5m])) > 0
+        expr: min_over_time(max(petrel_unhandled_events)[5m:30s]) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -49,7 +50,7 @@ groups:
           description: "{{ $value }} commands and clicks have been waiting for minutes. Look at Petrel's log for errors of the database."
 
       - alert: PetrelRunsWait
-        expr: max(min_over_time(petrel_runs{state="queued"}[5m])) > 0
+        expr: min_over_time(max(petrel_runs{state="queued"})[5m:30s]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -57,7 +58,7 @@ groups:
           description: "{{ $value }} changes wait for a worker. Add replicas, raise [runner] concurrency, or look for changes that hang."
 
       - alert: PetrelCardsNotDelivered
-        expr: max(min_over_time(petrel_undelivered_cards[10m])) > 0
+        expr: min_over_time(max(petrel_undelivered_cards)[10m:30s]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -80,7 +81,7 @@ groups:
           description: "Reason: {{ $labels.outcome }}. Until this is corrected, these alerts open no incidents."
 
       - alert: PetrelAlertsWait
-        expr: max(min_over_time(petrel_waiting_events[5m])) > 0
+        expr: min_over_time(max(petrel_waiting_events)[5m:30s]) > 0
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -4,6 +4,7 @@ metadata:
   name: {{ include "petrel.name" . }}
   labels: {{- include "petrel.labels" . | nindent 4 }}
 data:
+  # A copy for `petrel cluster add`. The pods have their own.
   petrel.toml: |
     {{- include "petrel.config" . | nindent 4 }}
   {{- /* With the indentation indicator 2, the text may begin with spaces. */}}

@@ -18,8 +18,11 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        # Restart the pods after a change of petrel.toml. Petrel reloads policy and rules itself.
-        checksum/config: {{ include "petrel.config" . | sha256sum }}
+        kubectl.kubernetes.io/default-container: petrel
+        # Each pod has its own petrel.toml. So a change replaces the pods, and a mistake in it does
+        # not harm the old ones. Petrel reloads policy and rules itself.
+        petrel.dev/config: |
+          {{- include "petrel.config" . | nindent 10 }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -109,10 +112,12 @@ spec:
           projected:
             defaultMode: 288 # 0440
             sources:
+              - downwardAPI:
+                  items:
+                    - {path: petrel.toml, fieldRef: {fieldPath: "metadata.annotations['petrel.dev/config']"}}
               - configMap:
                   name: {{ $name }}
                   items:
-                    - {key: petrel.toml, path: petrel.toml}
                     - {key: policy.toml, path: policy.toml}
                     {{- if .Values.autoHeal }}
                     - {key: auto-heal.heal, path: rules/auto-heal.heal}

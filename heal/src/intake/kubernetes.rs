@@ -25,6 +25,7 @@ fn severity(kind: ProblemKind) -> Severity {
         ProblemKind::CrashLoopBackOff
         | ProblemKind::OomKilled
         | ProblemKind::ImagePullBackOff
+        | ProblemKind::CreateContainerConfigError
         | ProblemKind::NodePressure
         | ProblemKind::FailedCreate
         | ProblemKind::FailedMount

@@ -75,7 +75,12 @@ impl Environment {
             ledger: ledger.clone(),
             clusters,
             policy,
-            config: RunnerConfig { worker: "w1".into(), concurrency: 4, lease: Duration::from_secs(1) },
+            config: RunnerConfig {
+                worker: "w1".into(),
+                concurrency: 4,
+                lease: Duration::from_secs(1),
+                stable_for: Duration::ZERO,
+            },
             starts: Histogram::new([1.0]),
             rooms: BTreeMap::new(),
             sandbox: Sandbox::default(),

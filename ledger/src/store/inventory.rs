@@ -302,10 +302,10 @@ async fn store_versions(
     let namespaces: Vec<&str> = seen.iter().map(|(_, namespace, _)| *namespace).collect();
     let names: Vec<&str> = seen.iter().map(|(object, ..)| object.name.as_str()).collect();
     let query = sqlx::query!(
-        r#"/* inventory.newest */ select nth as "nth!", number, config::text as "config!"
+        r#"/* inventory.newest */ select nth as "nth!", number, at, config::text as "config!"
            from unnest($2::text[], $3::text[], $4::text[]) with ordinality as k (kind, namespace, name, nth)
            cross join lateral (
-               select number, config from object_version v
+               select number, at, config from object_version v
                where cluster = $1 and v.kind = k.kind and v.namespace = k.namespace and v.name = k.name
                order by number desc limit 1) v"#,
         cluster,
@@ -314,21 +314,26 @@ async fn store_versions(
         &names as _
     );
     let newest = query.fetch_all(&mut *tx).await?;
-    let mut before: Vec<Option<(i32, Value)>> = vec![None; seen.len()];
+    let mut before: Vec<Option<(i32, Timestamp, Value)>> = vec![None; seen.len()];
     for row in newest {
         // If the previous version cannot be read, the new version replaces it.
         before[row.nth as usize - 1] =
-            Some((row.number, serde_json::from_str(&row.config).unwrap_or_default()));
+            Some((row.number, timestamp(row.at), serde_json::from_str(&row.config).unwrap_or_default()));
     }
     let mut new = Vec::new();
     for ((object, namespace, configurations), before) in seen.iter_mut().zip(before) {
-        let (mut number, mut before) = before.unwrap_or_default();
+        let (mut number, stored_at, mut before) = before.unwrap_or_default();
         for configuration in configurations.iter_mut() {
             let changes = if number == 0 { Vec::new() } else { configuration.changes(&before) };
             if number > 0 && changes.is_empty() {
                 continue;
             }
             number = number.saturating_add(1);
+            // A tool whose last write is older than the previous version has not made this change.
+            // The real author has left no entry in `managedFields`.
+            if configuration.at < stored_at && configuration.request.is_none() {
+                (configuration.at, configuration.manager) = (object.changed_at, String::new());
+            }
             let SeenConfiguration { doc, at, manager, request, .. } = &*configuration;
             new.push(json!({
                 "cluster": cluster, "kind": object.kind, "namespace": namespace, "name": object.name, "number": number,

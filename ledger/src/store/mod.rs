@@ -39,6 +39,7 @@ mod incident;
 mod inspection;
 mod inventory;
 mod investigation;
+mod keepalive;
 mod lease;
 mod limit;
 mod listen;
@@ -154,13 +155,19 @@ impl Ledger {
     /// Connects, and checks that the schema has the right version. Does not migrate it.
     pub async fn connect(to: &Connect) -> Result<Ledger> {
         let wrong = sql("connect to the database");
-        let options = PgConnectOptions::from_str(&to.url)
+        let mut options = PgConnectOptions::from_str(&to.url)
             .map_err(wrong)?
             // The name of this process in `pg_stat_activity`. Other replicas use it to see whether
             // the process still holds its leases.
             .application_name(&format!("petrel-{}-{}", std::process::id(), Uuid::new_v4().simple()))
             // Release the locks of a replica that has disappeared.
             .options([("idle_in_transaction_session_timeout", "30s")])
+            // End the sessions of a replica whose machine has disappeared.
+            .options([
+                ("tcp_keepalives_idle", "15"),
+                ("tcp_keepalives_interval", "5"),
+                ("tcp_keepalives_count", "3"),
+            ])
             // Statements find rows by key, so planning each call would take longer than running it.
             // The generic plan assumes that a bound `LIMIT` selects 10 % of a table, so lists write
             // their limit into the text of the statement.
@@ -174,6 +181,7 @@ impl Ledger {
         let first = tokio::time::timeout(CONNECT_WITHIN, PgConnection::connect_with(&options)).await;
         let first = first.map_err(|_| wrong(sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())))?;
         first.map_err(wrong)?.close().await.map_err(wrong)?;
+        let relay = keepalive::Relay::open(&mut options).map_err(|error| wrong(error.into()))?;
         let pool = PgPoolOptions::new()
             .max_connections(to.connections)
             .acquire_timeout(CONNECT_WITHIN)
@@ -186,9 +194,11 @@ impl Ledger {
                     Ok(true)
                 })
             })
-            .connect_with(options)
-            .await
-            .map_err(wrong)?;
+            .connect_lazy_with(options);
+        if let Some(relay) = relay {
+            let mut closed = pool.close_event();
+            tokio::spawn(async move { closed.do_until(relay.serve()).await });
+        }
         schema::check(&pool).await?;
         let changing = Arc::new(Semaphore::new((to.connections as usize / 4).max(1)));
         Ok(Ledger {
@@ -219,7 +229,10 @@ impl Ledger {
 
     /// Checks the connection, and returns the server's version. For readiness and `petrel check`.
     pub async fn ping(&self) -> Result<String> {
-        let query = sqlx::query_scalar!(r#"select current_setting('server_version') as "version!""#);
+        // Name a table, because an empty database is useless too.
+        let query = sqlx::query_scalar!(
+            r#"select current_setting('server_version') as "version!" where not exists (select from lease where false)"#
+        );
         query.fetch_one(&self.pool).await.map_err(sql("ping the database"))
     }
 }

@@ -86,9 +86,20 @@ fn content(object: &Value, key: &str) -> String {
 
 /// Writes the files of the pod's volume `config` into a folder, as a kubelet would.
 fn mount(objects: &[Value], folder: &Path) {
-    let pod = &find(objects, "Deployment", "petrel")["spec"]["template"]["spec"];
-    let volume = pod["volumes"].as_array().expect("volumes").iter().find(|volume| volume["name"] == "config");
+    let template = &find(objects, "Deployment", "petrel")["spec"]["template"];
+    let volume = template["spec"]["volumes"]
+        .as_array()
+        .expect("volumes")
+        .iter()
+        .find(|volume| volume["name"] == "config");
     for source in volume.expect("the volume")["projected"]["sources"].as_array().expect("sources") {
+        if let Some(item) = source["downwardAPI"]["items"].get(0) {
+            let annotation = item["fieldRef"]["fieldPath"].as_str().and_then(|path| path.split('\'').nth(1));
+            let text = template["metadata"]["annotations"][annotation.expect("an annotation")].as_str();
+            std::fs::write(folder.join(item["path"].as_str().expect("a path")), text.expect("a text"))
+                .expect("a file");
+            continue;
+        }
         let (kind, from) = match source["secret"].is_object() {
             true => ("Secret", &source["secret"]),
             false => ("ConfigMap", &source["configMap"]),

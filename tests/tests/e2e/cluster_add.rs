@@ -73,4 +73,11 @@ async fn an_account_that_may_only_read_is_told_what_it_cannot_do() {
     let entry: toml::Table = toml::from_str(&entry).expect("TOML");
     let expected = json!({"cluster": [{"name": "staging", "kubeconfig": "staging.kubeconfig", "watch": false, "impersonate": false, "labels": {"production": "true"}}]});
     assert_eq!(serde_json::to_value(entry).expect("JSON"), expected);
+
+    // Repeating the command, for example for a new token, adds no rights.
+    let again = ["staging", "--context", "other", "--config", config];
+    let said = add(&again, &cluster.kubeconfig).await;
+    assert!(said.contains("kept its existing roles") && said.contains("patch deployments.apps"), "{said}");
+    let said = add(&[&again[..], &["--replace-roles"]].concat(), &cluster.kubeconfig).await;
+    assert!(!said.contains("not allowed"), "{said}");
 }

@@ -12,6 +12,6 @@ pub(super) async fn ready(State(app): State<App>) -> (StatusCode, &'static str) 
     match tokio::time::timeout(Duration::from_secs(2), app.ledger.ping()).await {
         Ok(Ok(_)) => (StatusCode::OK, "ready\n"),
         // The log has the reason, which can name the server and the role.
-        _ => (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer\n"),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer, or is empty\n"),
     }
 }

@@ -188,6 +188,10 @@ private = "postgres"
 [policy]
 file = "policy.toml"
 
+[runner]
+# Simulated pods start and crash faster than real ones.
+stable_for = "2s"
+
 [audit]
 checkpoint_dir = "checkpoints"
 signing_key_file = "checkpoint.key"
