@@ -57,8 +57,7 @@ async fn only_an_inventory_offers_runbooks_for_machines() {
         assert!(page.contains("<summary>Keys</summary>") && page.contains(key), "{page}");
         assert_eq!(page.contains("/commands/node-reset"), is_inventory, "{page}");
     }
-    let refused = env.post("ann", "node-reset cm/settings --machines n1").await.unwrap_or_default();
-    let refused = format!("{refused}{:?}", env.cards("ops", "ann").await);
+    let refused = env.said("ann", "node-reset cm/settings --machines n1").await;
     assert!(refused.contains("not an inventory"), "{refused}");
 }
 
@@ -69,11 +68,23 @@ async fn an_empty_room_suggests_a_drill_on_a_test_cluster() {
     std::fs::write(folder.path().join("a.heal"), rule).unwrap();
     let more = format!(
         "notices = [\"incidents\"]\n[heal]\nrules = \"{}\"\n\
-         [[cluster]]\nname = \"staging\"\nserver = \"http://127.0.0.1:9\"\ntimeout_s = 1\n",
+         [[cluster]]\nname = \"staging\"\nserver = \"http://127.0.0.1:9\"\ntimeout_s = 1\n\
+         labels = {{ production = \"false\" }}\n",
         folder.path().display()
     );
     let (env, ann) = open("forms_welcome", &more).await;
     env.app.healer.rules.reload().unwrap();
     let page = ann.get("/rooms/ops").await.text;
     assert!(page.contains("drill crash-loop deploy/cart -n shop -c staging"), "{page}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_menu_names_workload_and_cluster_of_an_incident_that_needs_a_person() {
+    let (env, ann) = open("forms_menu", "").await;
+    env.incident().await;
+    eventually("the incident in the menu", async || {
+        let page = ann.get("/help").await.text;
+        if page.contains("<strong>Look at:</strong> checkout (Sick) in prod-eu") { Ok(()) } else { Err(page) }
+    })
+    .await;
 }

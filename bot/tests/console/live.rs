@@ -126,7 +126,6 @@ async fn the_page_of_an_incident_updates_itself() {
     let page = ann.get(&format!("/incidents/{id}")).await.text;
     assert!(page.contains(&format!("data-events=\"/events?incident={id}\"")), "{page}");
     let bob_sees = console.sign_in("bob").await.get(&format!("/incidents/{id}")).await.text;
-    assert!(bob_sees.contains("<strong>Look at:</strong> cart (Sick)"), "{bob_sees}");
     for button in ["take", "silence"] {
         let button = format!("data-button=\"{button}\"");
         assert!(

@@ -86,6 +86,7 @@ fn content(object: &Value, key: &str) -> String {
 
 /// Writes the files of the pod's volume `config` into a folder, as a kubelet would.
 fn mount(objects: &[Value], folder: &Path) {
+    fs::create_dir_all(folder).expect("a folder");
     let template = &find(objects, "Deployment", "petrel")["spec"]["template"];
     let volume = template["spec"]["volumes"]
         .as_array()
@@ -96,7 +97,7 @@ fn mount(objects: &[Value], folder: &Path) {
         if let Some(item) = source["downwardAPI"]["items"].get(0) {
             let annotation = item["fieldRef"]["fieldPath"].as_str().and_then(|path| path.split('\'').nth(1));
             let text = template["metadata"]["annotations"][annotation.expect("an annotation")].as_str();
-            std::fs::write(folder.join(item["path"].as_str().expect("a path")), text.expect("a text"))
+            fs::write(folder.join(item["path"].as_str().expect("a path")), text.expect("a text"))
                 .expect("a file");
             continue;
         }

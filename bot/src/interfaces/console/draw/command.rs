@@ -31,15 +31,15 @@ pub struct Form<'a> {
 pub const DRY_RUN: &str = "dry_run";
 
 /// The place of a field in its form: 0 for what the command needs, 1 for the reason, 2 for the
-/// place and for given options, and 3 for the options that the form folds.
+/// place, 3 for given options, and 4 for the options that the form folds.
 fn rank(field: &Field, value: &str) -> u8 {
     let is_option = field.before.contains("--");
     match field.name.as_str() {
         _ if field.is_required || !is_option => 0,
         "why" => 1,
         "namespace" | "cluster" => 2,
-        _ if value != field.default => 2,
-        _ => 3,
+        _ if value != field.default => 3,
+        _ => 4,
     }
 }
 
@@ -49,7 +49,7 @@ impl Form<'_> {
         let mut fields: Vec<_> = self.fields.iter().filter(|(field, ..)| field.name != DRY_RUN).collect();
         fields.sort_by_key(|(field, value, _)| rank(field, value));
         let (first, more): (Vec<_>, Vec<_>) =
-            fields.into_iter().partition(|(field, value, _)| rank(field, value) < 3);
+            fields.into_iter().partition(|(field, value, _)| rank(field, value) < 4);
         page(
             self.command,
             Here::Help,
@@ -98,7 +98,7 @@ impl Form<'_> {
 fn control(field: &Field, value: &str, words: &[String]) -> Markup {
     let Field { name, help, takes, is_required, before, .. } = field;
     let list = format!("words-{name}");
-    let text = html! { strong { (upper(&name.replace('_', " "))) @if *is_required { " (required)" } } span { (visible::line(help)) } };
+    let text = html! { strong { (upper(&name.replace(['_', '-'], " "))) @if *is_required { " (required)" } } span { (visible::line(help)) } };
     html! {
         @match takes {
             Takes::Switch => label.switch { input type="checkbox" name=(name) checked[!value.is_empty()]; (text) },
