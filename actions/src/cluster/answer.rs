@@ -3,7 +3,7 @@
 
 use super::error::ClusterError;
 use crate::json::items;
-use crate::secret::hide;
+use crate::secret::{HIDDEN, hide};
 use serde_json::Value;
 
 /// Returns the error for a response that is not 2xx.
@@ -14,7 +14,7 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
     let reason = answer["reason"].as_str().unwrap_or_default().to_string();
     let message = match answer["message"].as_str() {
         // The message can repeat invalid values, which may be secrets.
-        Some(message) if !message.is_empty() => hide(message),
+        Some(message) if !message.is_empty() => hide(&without_objects(message)),
         _ => {
             let text: String = String::from_utf8_lossy(body).chars().take(200).collect();
             format!("answered {status} {}", hide(text.trim())).trim_end().to_string()
@@ -51,6 +51,29 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
             message: format!("{what}: {message} ({status})"),
         },
     }
+}
+
+/// Removes the copies of whole objects from an error. After a patch with a wrong type, the API
+/// server quotes the patched object, also the data of a Secret.
+fn without_objects(message: &str) -> String {
+    /// A quoted value with more characters than this is more than one wrong field.
+    const LONGEST: usize = 200;
+    // A diff of the whole pod follows the first line.
+    if let Some((first, _)) = message.split_once('\n').filter(|_| message.contains("pod updates may not")) {
+        return first.into();
+    }
+    for (at, label) in message.match_indices("Invalid value: ") {
+        let (before, value) = message.split_at(at + label.len());
+        let is_structure = value.split(": ").next().is_some_and(|start| start.contains(['{', '[']));
+        // The object can contain any text, so only the last possible end is safe.
+        let ends =
+            ["}: ", "]: ", "}\": ", "]\": "].iter().filter_map(|end| Some(value.rfind(end)? + end.len()));
+        let end = ends.max().unwrap_or(value.len());
+        if is_structure && end > LONGEST {
+            return format!("{before}{HIDDEN}: {}", &value[end..]);
+        }
+    }
+    message.into()
 }
 
 /// Returns the error with all its causes. One of them may be "connection refused".
@@ -101,6 +124,22 @@ mod tests {
         }
         let exists = of(409, "AlreadyExists", "exists", true);
         assert!(matches!(exists, ClusterError::Conflict { reason, .. } if reason == "AlreadyExists"));
+    }
+
+    #[test]
+    fn an_error_does_not_repeat_the_patched_object() {
+        let object = json!({"data": {"!}": 1, "a\": b": "x", "URL": "aHVudGVyMg=="}, "uid": "u".repeat(200)});
+        for value in [json!(object.to_string()).to_string(), object.to_string()] {
+            let message =
+                format!(" \"\" is invalid: patch: Invalid value: {value}: json: cannot unmarshal number");
+            let shown = of(422, "Invalid", &message, true).to_string();
+            assert!(
+                shown.ends_with("patch: Invalid value: (hidden): json: cannot unmarshal number"),
+                "{shown}"
+            );
+        }
+        let short = r#"spec.selector: Invalid value: {"app":"web"}: field is immutable"#;
+        assert!(of(422, "Invalid", short, true).to_string().ends_with(short));
     }
 
     #[test]

@@ -42,7 +42,9 @@ pub fn path(served: &Served, namespace: Option<&str>, name: Option<&str>) -> Res
     path.push('/');
     path.push_str(&served.plural);
     if let Some(name) = name {
-        if !is_dns_subdomain(name) {
+        // The names of roles often contain colons, as in `system:metrics-server`.
+        let is_role = served.api_version.starts_with("rbac.authorization.k8s.io/");
+        if !(is_dns_subdomain(name) || is_role && name.split(':').all(is_dns_subdomain)) {
             return Err(not_a_name("name", name));
         }
         path.push('/');
@@ -115,6 +117,9 @@ mod tests {
         assert_eq!(path(&deployments(), None, None).unwrap(), "/apis/apps/v1/deployments");
         let nodes = served("v1", "nodes", false);
         assert_eq!(path(&nodes, Some("ignored"), Some("node-1")).unwrap(), "/api/v1/nodes/node-1");
+        let roles = served("rbac.authorization.k8s.io/v1", "clusterroles", false);
+        assert!(path(&roles, None, Some("system:metrics-server")).is_ok());
+        assert!(path(&roles, None, Some("a:../b")).is_err() && path(&nodes, None, Some("a:b")).is_err());
     }
 
     #[test]

@@ -223,7 +223,9 @@ fn is_about_kinds(path: &str) -> bool {
 fn is_history(path: &str, release: &ObjectRef) -> bool {
     let ObjectRef { namespace, name, .. } = release;
     let namespace = namespace.as_deref().unwrap_or_default();
-    path == format!("/api/v1/namespaces/{namespace}/secrets?labelSelector=name%3D{name}%2Cowner%3Dhelm")
+    let list = format!("/api/v1/namespaces/{namespace}/secrets?labelSelector=name%3D{name}%2Cowner%3Dhelm");
+    // After a failed upgrade, `helm` looks for the last deployed revision.
+    matches!(path.strip_prefix(&list), Some("" | "%2Cstatus%3Ddeployed"))
 }
 
 const NO_MEMORY: &str = "there is not enough memory for the chart";

@@ -94,9 +94,9 @@ impl Attempt<'_> {
                     ));
                 }
             }
-            // Undo with Petrel's own account, because the requester may have lost the permission.
-            let account = if phase == Phase::Undo { Ok(self.cluster.clone()) } else { self.of_requester() };
-            let account = match account {
+            // Also undo in the requester's name. An undo applies hooks and stored manifests, which
+            // the requester may have written.
+            let account = match self.of_requester() {
                 Ok(account) => account,
                 Err(error) => return Ok(StepResult::Failed(error.to_string())),
             };

@@ -79,6 +79,26 @@ async fn a_chart_cannot_hide_objects_in_a_list() {
 }
 
 #[tokio::test]
+async fn the_hooks_of_an_undo_have_only_the_rights_of_the_requester() {
+    let Some(mut helm) = Helm::new("charts_undo").await else { return };
+    helm.env = helm.env.configured(|config| config.impersonate = true);
+    let rbac = "rbac.authorization.k8s.io";
+    helm.env.practice.apply(json!({"apiVersion": format!("{rbac}/v1"), "kind": "ClusterRole",
+        "metadata": {"name": "all"}, "rules": [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}]}));
+    helm.env.practice.apply(json!({"apiVersion": format!("{rbac}/v1"), "kind": "ClusterRoleBinding",
+        "metadata": {"name": "all"}, "roleRef": {"apiGroup": rbac, "kind": "ClusterRole", "name": "all"},
+        "subjects": [{"apiGroup": rbac, "kind": "Group", "name": "oncall"}]}));
+    let hook = hook("hook-failed").replace("pre-install", "pre-delete");
+    let chart = helm.upload("1.0.0", &format!("{WORKLOAD}---{hook}")).await;
+    let _runner = helm.env.runner("w1").await;
+    let id = helm.env.ask(&format!("helm-install web {chart} --set image=crash")).await;
+    helm.env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(level(&helm.env), Some("info".into()), "the hook has run");
+    let effects = helm.env.effects();
+    assert!(effects.iter().all(|call| call.impersonated_user.is_some()), "{effects:#?}");
+}
+
+#[tokio::test]
 async fn templates_of_the_requester_get_no_stored_secrets() {
     let Some(helm) = Helm::new("charts_templates").await else { return };
     let _runner = helm.env.runner("w1").await;

@@ -362,7 +362,7 @@ async fn a_rollback_whose_manifests_somebody_has_replaced_needs_another_approval
 
 /// `helm upgrade` deletes what the last revision contains and the new one does not.
 #[tokio::test]
-async fn an_upgrade_deletes_nothing_that_somebody_has_written_into_the_history() {
+async fn people_are_asked_again_if_a_forged_history_makes_an_upgrade_delete_more() {
     let Some(helm) = Helm::new("release_forged").await else { return };
     let runner = helm.env.runner("w1").await;
     let [chart, level] = [helm.upload("1.0.0", WORKLOAD).await, helm.upload("1.0.1", LEVEL).await];
@@ -372,10 +372,10 @@ async fn an_upgrade_deletes_nothing_that_somebody_has_written_into_the_history()
     let id = helm.env.ask(&format!("helm-upgrade web {chart} --set replicas=2")).await;
     helm.forge();
     let _runner = helm.env.runner("w2").await;
-    let note = helm.env.ends(id, RequestState::Failed).await;
-    assert!(note.contains("somebody has replaced a revision"), "{note}");
-    assert!(helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").is_some());
-    assert_eq!(helm.env.replicas("web"), 1);
+    helm.env.end(id).await;
+    let request = helm.env.view(id).await.request;
+    assert_eq!(request.revision, 2, "people see the new plan");
+    assert!(request.plan.diff.contains("@@ ConfigMap level @@"), "{}", request.plan.diff);
 }
 
 #[tokio::test]

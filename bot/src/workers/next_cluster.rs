@@ -73,6 +73,7 @@ fn next(ask: &Ask, key: &str) -> Option<Ask> {
         rest => parameters["then"] = rest.into(),
     }
     let line = catalogue::action(&ask.action)?.definition().line(&target, &parameters);
+    let line = if ask.break_glass { format!("break-glass {line}") } else { line };
     Some(Ask { key: key.into(), line, parameters, target, not_before: None, ..ask.clone() })
 }
 
@@ -93,5 +94,6 @@ mod tests {
         let third = next(&second, "b").unwrap();
         assert_eq!(third.line, "helm-upgrade release/web shop/web -n shop -c ap");
         assert_eq!(next(&third, "c"), None);
+        assert!(next(&Ask { break_glass: true, ..ask }, "d").unwrap().line.starts_with("break-glass helm"));
     }
 }
