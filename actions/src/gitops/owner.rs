@@ -65,7 +65,8 @@ pub struct RevertPrediction {
     pub within_s: Option<u32>,
 }
 
-/// Maximum of [`RevertPrediction::within_s`]. Petrel does not wait longer for a tool to revert a change.
+/// Maximum of [`RevertPrediction::within_s`].
+/// Petrel does not wait longer for a tool to revert a change.
 const MOST_WAIT_S: u32 = 600;
 
 /// Prints `Argo CD (application shop)`.

@@ -21,8 +21,8 @@ const LARGEST: usize = 3 << 20;
 const LARGEST_HISTORY: usize = 64 << 20;
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// Decides by method, path and body whether `helm` may make a call now. If not, `helm` gets the
-/// returned status.
+/// Decides by method, path and body whether `helm` may make a call now.
+/// If not, `helm` gets the returned status.
 pub type May<'a> = &'a (dyn Fn(&Method, &str, &[u8]) -> Result<(), StatusCode> + Sync);
 
 /// Decides whether `helm` may use a revision of a release.

@@ -61,7 +61,7 @@ impl Holding {
 pub(super) struct LastWrites<'a> {
     /// Seconds since the last change.
     pub ago_s: i64,
-    /// See [`Outcome::exceeded`](super::effect::Outcome).
+    /// See [`StepOutcome::exceeded`](super::effect::StepOutcome).
     pub exceeded: Option<&'a str>,
 }
 

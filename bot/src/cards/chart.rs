@@ -269,7 +269,7 @@ pub(crate) fn short(value: f64) -> String {
     format!("{}{unit}", text.trim_end_matches('0').trim_end_matches('.'))
 }
 
-/// Adds the colours of the dark theme to an SVG, and larger labels for small pictures, as on phones.
+/// Adds the colours of the dark theme to an SVG, and larger labels for phones.
 /// The browser chooses between them.
 pub(crate) fn adaptive(svg: &str) -> Result<String, NotDrawn> {
     let (head, drawing) = svg.split_once('>').ok_or_else(|| NotDrawn("an SVG without a head".into()))?;

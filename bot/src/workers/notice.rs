@@ -72,7 +72,7 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
             places = app.config.hearing(Notice::Approvals, cluster).chain(&request.ask.place).collect();
             let shown = app.ledger.shown_in(request.id.0).await?;
             for place in places {
-                // The request's own card has the buttons. Announce the question where it is not new.
+                // The request's card has the buttons. If a room has it already, add a line.
                 if shown.contains(&(place.clone(), None)) {
                     app.ledger.say(&format!("{key}:{place}"), place, None, &card).await?;
                 } else {

@@ -3,7 +3,7 @@
 use super::upper;
 use ledger::{MaskedPlan, Request};
 
-/// Returns the change of versions, such as `Update checkout 3.0.7 → 3.1.0`, or the plan's summary.
+/// Returns the change, such as `Update checkout 3.0.7 → 3.1.0`, or the plan's summary.
 pub fn title(request: &Request) -> String {
     let plan = &request.plan;
     let what = match image_change(plan) {

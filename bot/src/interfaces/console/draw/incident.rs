@@ -127,7 +127,7 @@ fn timeline(incident: &Incident, asked: &[RequestView]) -> Vec<IncidentMoment> {
             Some(HealingResult::Ineffective) => ("bad", "did not help"),
             Some(HealingResult::NotDone) => ("neutral", "not run"),
         };
-        // The time until the request follows this text. The parentheses separate it from the result.
+        // The parentheses separate the result from the time that follows this text.
         add(Some(healing.asked), tone, format!("Rule “{}” requested a fix ({result})", healing.rule));
     }
     add(times.approved, "good", approved(times.approved, asked));
