@@ -55,13 +55,12 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
 
 /// Removes the copies of whole objects from an error. After a patch with a wrong type, the API
 /// server quotes the patched object, also the data of a Secret.
-fn without_objects(message: &str) -> String {
+pub fn without_objects(message: &str) -> String {
     /// A quoted value with more characters than this is more than one wrong field.
     const LONGEST: usize = 200;
     // A diff of the whole pod follows the first line.
-    if let Some((first, _)) = message.split_once('\n').filter(|_| message.contains("pod updates may not")) {
-        return first.into();
-    }
+    let lines = message.split_once('\n').filter(|_| message.contains("pod updates may not"));
+    let message = lines.map_or(message, |(first, _)| first);
     for (at, label) in message.match_indices("Invalid value: ") {
         let (before, value) = message.split_at(at + label.len());
         let is_structure = value.split(": ").next().is_some_and(|start| start.contains(['{', '[']));

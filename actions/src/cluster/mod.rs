@@ -24,6 +24,7 @@ mod user;
 
 pub use access::*;
 pub use answer::chain;
+pub(crate) use answer::without_objects;
 pub use config::{ClusterConfig, is_production};
 pub use connect::install_tls;
 pub(crate) use connect::{WATCH_S, cluster_of};

@@ -70,26 +70,43 @@ pub fn manifests(printed: &[u8]) -> Result<Vec<String>, String> {
     }
     let printed: Printed =
         crate::json::read(printed).map_err(|error| format!("helm did not print manifests: {error}"))?;
-    let write = |document: &Value| match has_kinds(document) {
-        true => Ok(format!("---\n{}\n", exact(&cleaned(document)))),
-        false => {
-            Err("a manifest of the release is not valid YAML, or an object in it has no apiVersion or kind"
-                .to_string())
-        }
-    };
+    let write = |document: &Value| check(document).map(|()| format!("---\n{}\n", exact(&cleaned(document))));
     let manifest = |documents: Vec<Value>| -> Result<String, String> {
         documents.iter().filter(|document| **document != json!({})).map(write).collect()
     };
     printed.texts.into_iter().map(manifest).collect()
 }
 
-/// Returns true if a manifest and all its items name their kind.
-/// `helm` would give an item the kind of its list, and create an object that nobody has seen.
-fn has_kinds(document: &Value) -> bool {
-    let has = |field: &str| document[field].as_str().is_some_and(|text| !text.is_empty());
-    match document["items"].as_array() {
-        Some(items) => has("kind") && items.iter().all(has_kinds),
-        None => has("kind") && has("apiVersion"),
+/// Fails if `helm` would do something else with a manifest than its diff shows.
+fn check(document: &Value) -> Result<(), String> {
+    let text = |field: &str| document[field].as_str().unwrap_or_default();
+    let (items, kind, api_version) = (document["items"].as_array(), text("kind"), text("apiVersion"));
+    // `helm` would give an item the kind of its list, and create an object that nobody has seen.
+    if kind.is_empty() || items.is_none() && api_version.is_empty() {
+        return Err("a manifest of the release is not valid YAML, or has no apiVersion or kind".into());
+    }
+    if let Some(items) = items {
+        return items.iter().try_for_each(check);
+    }
+    // `helm` changes Kubernetes' own kinds with strategic merge patches.
+    let is_custom = api_version.contains('.') && !api_version.contains(".k8s.io/");
+    match directive(document).filter(|_| !is_custom) {
+        Some(name) => {
+            Err(format!("a manifest of the release contains {name}, whose effect no diff shows; remove it"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Finds a key that the API server executes in a strategic merge patch. A dry run ignores it.
+fn directive(value: &Value) -> Option<&'static str> {
+    const DIRECTIVES: [&str; 4] = ["$patch", "$retainKeys", "$deleteFromPrimitiveList", "$setElementOrder"];
+    match value {
+        Value::Array(items) => items.iter().find_map(directive),
+        Value::Object(fields) => fields.iter().find_map(|(key, field)| {
+            DIRECTIVES.into_iter().find(|name| key.starts_with(name)).or_else(|| directive(field))
+        }),
+        _ => None,
     }
 }
 
@@ -230,6 +247,18 @@ mod tests {
         ] {
             assert!(!is_complete(&schema), "{schema}");
         }
+    }
+
+    #[test]
+    fn a_manifest_cannot_contain_directives_for_patches() {
+        let with = |api_version: &str, key: &str| json!({"apiVersion": api_version, "kind": "Any", "spec": {"containers": [{key: "evil/root"}]}});
+        for key in ["$deleteFromPrimitiveList/image", "$retainKeys", "$patch", "$setElementOrder/env"] {
+            assert!(check(&with("apps/v1", key)).unwrap_err().contains("no diff shows"), "{key}");
+            let list = json!({"apiVersion": "example.org/v1", "kind": "List", "items": [with("v1", key)]});
+            assert!(check(&list).is_err(), "{key}");
+        }
+        assert_eq!(check(&with("apiextensions.k8s.io/v1", "$ref")), Ok(()));
+        assert_eq!(check(&with("kyverno.io/v1", "$patch")), Ok(()));
     }
 
     #[test]

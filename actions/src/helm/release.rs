@@ -1,6 +1,6 @@
 //! Reads Helm releases from the cluster. Helm stores each revision in a Secret.
 
-use crate::cluster::{Cluster, ClusterError, Result};
+use crate::cluster::{Cluster, ClusterError, Result, without_objects};
 use crate::compute::compute;
 use crate::json;
 use crate::objects::{Secrets, masked, redact, text, yaml};
@@ -214,7 +214,7 @@ impl Release {
     }
 
     pub fn description(&self) -> String {
-        self.without_secrets(&self.info.description)
+        self.without_secrets(&without_objects(&self.info.description))
     }
 
     /// Returns the values that people have set, and the notes of the chart, without secrets.

@@ -5,7 +5,7 @@ use super::proxy::{ApiProxy, Knows, May};
 use super::release::{REPLACES, Release};
 use super::source;
 use super::source::Chart;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, without_objects};
 use crate::json;
 use crate::objects::redact;
 use http::{Method, StatusCode};
@@ -292,7 +292,7 @@ async fn run(
     }
     let complaints = String::from_utf8_lossy(&complaints);
     let why = complaints.split_once("Error: ").map_or(&*complaints, |(_, why)| why).trim();
-    Err(format!("helm: {}", redact(why).chars().take(LONGEST_ERROR).collect::<String>()))
+    Err(format!("helm: {}", redact(&without_objects(why)).chars().take(LONGEST_ERROR).collect::<String>()))
 }
 
 async fn read(stream: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
