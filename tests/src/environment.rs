@@ -294,7 +294,7 @@ impl Environment {
         assert_eq!(ended["state"], "succeeded", "{ended:#}\n{}", self.logs());
     }
 
-    /// Writes the files that [`hook::CONFIG`](crate::hook::CONFIG) needs, with these healing rules.
+    /// Writes the files that [`hook::CONFIG`] needs, with these healing rules.
     pub fn write_rules(&self, rules: &str) -> Result<()> {
         std::fs::write(self.folder().join("hook.token"), hook::TOKEN)?;
         std::fs::create_dir_all(self.folder().join("rules"))?;

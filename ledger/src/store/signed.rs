@@ -53,7 +53,7 @@ impl Ledger {
         self.ignored.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Number of rows that this process ignored, at most 1,000. See [`Ledger::ignored`].
+    /// Number of rows that this process ignored, at most 1,000.
     pub fn forged_rows(&self) -> u64 {
         self.ignored().len() as u64
     }
