@@ -117,21 +117,12 @@ fn series(event: &ClusterEvent) -> Uuid {
     Uuid::from_slice(&hash[..16]).unwrap_or_default()
 }
 
-/// Returns a full-text query for words that begin like these, such as `exit:* & cod:*` for `exit
-/// cod`. Also returns a pattern that checks their order.
+/// Returns a full-text query for words that begin like these, such as `exit:* & co:*` for `exit
+/// co`. Also returns a pattern that checks their order.
 fn words(text: &str) -> (String, String) {
     let words = text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
     let words: Vec<String> = words.map(str::to_lowercase).collect();
-    // Thousands of numbers begin with `7`, and the index would read them all. The pattern still
-    // checks such short words.
-    let is_long = |word: &&String| word.len() > 2;
-    let has_long = words.iter().any(|word| is_long(&word));
-    let query = words
-        .iter()
-        .filter(|word| !has_long || is_long(word))
-        .map(|word| format!("{word}:*"))
-        .collect::<Vec<_>>()
-        .join(" & ");
+    let query = words.iter().map(|word| format!("{word}:*")).collect::<Vec<_>>().join(" & ");
     (query, format!("(^|[^[:alnum:]]){}", words.join("[[:alnum:]]*[^[:alnum:]]+")))
 }
 
@@ -139,10 +130,9 @@ fn words(text: &str) -> (String, String) {
 mod tests {
     #[test]
     fn a_search_contains_only_words() {
-        assert_eq!(super::words("Exit-code: 137 | !x & (y").0, "exit:* & code:* & 137:*");
-        assert_eq!(super::words("x | y").0, "x:* & y:*");
+        assert_eq!(super::words("Exit-code: 137 | !x & (y").0, "exit:* & code:* & 137:* & x:* & y:*");
         let pattern = "(^|[^[:alnum:]])drop[[:alnum:]]*[^[:alnum:]]+it";
-        assert_eq!(super::words("'); drop .* it"), ("drop:*".into(), pattern.into()));
+        assert_eq!(super::words("'); drop .* it"), ("drop:* & it:*".into(), pattern.into()));
         assert_eq!(super::words("!?").0, "");
     }
 }
