@@ -122,7 +122,10 @@ fn series(event: &ClusterEvent) -> Uuid {
 fn words(text: &str) -> (String, String) {
     let words = text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
     let words: Vec<String> = words.map(str::to_lowercase).collect();
-    let query = words.iter().map(|word| format!("{word}:*")).collect::<Vec<_>>().join(" & ");
+    // Match only whole numbers. Thousands begin with `7`, and the index would read them all.
+    let is_number = |word: &str| word.bytes().all(|byte| byte.is_ascii_digit());
+    let term = |word: &String| if is_number(word) { word.clone() } else { format!("{word}:*") };
+    let query = words.iter().map(term).collect::<Vec<_>>().join(" & ");
     (query, format!("(^|[^[:alnum:]]){}", words.join("[[:alnum:]]*[^[:alnum:]]+")))
 }
 
@@ -130,7 +133,7 @@ fn words(text: &str) -> (String, String) {
 mod tests {
     #[test]
     fn a_search_contains_only_words() {
-        assert_eq!(super::words("Exit-code: 137 | !x & (y").0, "exit:* & code:* & 137:* & x:* & y:*");
+        assert_eq!(super::words("Exit-code: 137 | !x & (y").0, "exit:* & code:* & 137 & x:* & y:*");
         let pattern = "(^|[^[:alnum:]])drop[[:alnum:]]*[^[:alnum:]]+it";
         assert_eq!(super::words("'); drop .* it"), ("drop:* & it:*".into(), pattern.into()));
         assert_eq!(super::words("!?").0, "");
