@@ -1,8 +1,9 @@
 //! Ends connections to the database that die silently, for example in a failover.
 //!
-//! Linux waits 15 minutes before it gives up on such a connection, and a query would hang that long.
-//! Socket options shorten this time, but sqlx does not let callers set them. So sqlx connects to a
-//! socket of this process, and Petrel relays the bytes. TLS still runs between sqlx and the server.
+//! Linux waits 15 minutes before it gives up on such a connection, and a query would hang that
+//! long. Socket options shorten this time, but sqlx does not let callers set them. So sqlx connects
+//! to a socket of this process, and Petrel relays the bytes. TLS still runs between sqlx and the
+//! server.
 
 use socket2::{SockRef, TcpKeepalive};
 use sqlx::postgres::PgConnectOptions;
@@ -48,7 +49,8 @@ impl Relay {
                 sleep(RETRY).await;
                 continue;
             };
-            // The server may trust this machine's address, so other programs must not use the relay.
+            // The server may trust this machine's address, so other programs must not use the
+            // relay.
             if client.peer_cred().is_ok_and(|peer| peer.pid() == Some(std::process::id() as i32)) {
                 tokio::spawn(relay(client, self.server.clone()));
             }

@@ -182,8 +182,8 @@ async fn a_late_acknowledgement_and_a_lost_answer_cause_no_second_message() {
 #[tokio::test]
 async fn after_a_lost_answer_the_right_message_is_found_among_equal_ones() {
     let mut platforms = Platforms { discord: Some(Inward::Connection), ..Platforms::default() };
-    // In this test, Discord does not recognise repeated messages, and Petrel cannot read the channel
-    // at first.
+    // In this test, Discord does not recognise repeated messages, and Petrel cannot read the
+    // channel at first.
     platforms.discord_rules.nonce = Duration::ZERO;
     let env = environment(platforms).await;
     let (discord, ops) = (env.discord(), discord::channel_id("ops"));
