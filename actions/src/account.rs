@@ -36,8 +36,11 @@ pub fn file_with(context: &str, files: &Path) -> Result<PathBuf, String> {
             }
         }
     }
-    let known =
-        if known.is_empty() { "there is none".into() } else { format!("there are {}", known.join(", ")) };
+    let known = if known.is_empty() {
+        "no contexts were found".into()
+    } else {
+        format!("available contexts: {}", known.join(", "))
+    };
     Err(format!("there is no context {context} in {}; {known}", files.display()))
 }
 
@@ -45,7 +48,7 @@ pub fn file_with(context: &str, files: &Path) -> Result<PathBuf, String> {
 pub struct Roles {
     /// Leave out the role for changes.
     pub is_read_only: bool,
-    /// Replace the roles of an existing account. Somebody may have removed rights from them.
+    /// Replace the roles of an existing account. This restores rights that somebody has removed.
     pub replaces: bool,
     /// The people whom Petrel may impersonate.
     pub people: Vec<KubernetesUser>,
@@ -87,7 +90,7 @@ pub async fn create(admin: &ClusterConfig, roles: Roles) -> Result<(String, bool
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
-    Err(other(format!("it has not written a token into the Secret {NAME}/{TOKEN}")))
+    Err(other(format!("Kubernetes has not written a token into the Secret {NAME}/{TOKEN}")))
 }
 
 /// Removes all rights from the service account and deletes its token.

@@ -8,8 +8,8 @@ const LONG: usize = 32 << 10;
 /// Only one long computation runs at a time, so large files cannot use all processors.
 static TURN: Mutex<()> = Mutex::new(());
 
-/// Calls `work`, whose input has this many bytes. Another thread continues the tasks of this
-/// thread meanwhile. `work` must not call this function again, because it would wait for itself.
+/// Calls `work` without blocking other async tasks. `bytes` is the size of its input. `work` must
+/// not call this function again, because it would wait for itself.
 pub fn compute<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
     if bytes < LONG {
         return work();

@@ -1,4 +1,5 @@
-//! Collects evidence for an incident's card: log lines of the worst pod, and cluster warnings.
+//! Collects evidence for an incident's card: log lines of the least healthy pod, and cluster
+//! warnings.
 //! Skips everything that it cannot read, because healing must not wait for evidence.
 
 use crate::cluster::{Cluster, ClusterError};
@@ -17,7 +18,7 @@ const WIDE: usize = 200;
 const REASONS: usize = 3;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Evidence {
+pub struct PodEvidence {
     pub pod: Option<String>,
     /// The last log lines of the pod, without secrets.
     pub log: Vec<String>,
@@ -32,11 +33,11 @@ pub async fn gather(
     kind: &str,
     name: &str,
     pod: Option<&str>,
-) -> Evidence {
+) -> PodEvidence {
     let (log, reasons) =
         tokio::join!(log(cluster, namespace, kind, name, pod), reasons(cluster, Some(namespace), kind, name));
     let (pod, log) = log.map_err(left_out).ok().flatten().unzip();
-    Evidence { pod, log: log.unwrap_or_default(), reasons }
+    PodEvidence { pod, log: log.unwrap_or_default(), reasons }
 }
 
 /// Returns the newest warnings about an object, which can also be a node.

@@ -10,7 +10,7 @@ mod vote;
 pub(crate) use stored::{may_read, start};
 pub use vote::Ballot;
 
-use crate::catalogue::{PlanContext, PlanError};
+use crate::catalogue::{Definition, Kind, PlanContext, PlanError};
 use crate::cluster::{Cluster, Clusters};
 use crate::policy::{Explained, Facts, Policy, PolicyHandle, RequestFacts, Who, refused_by, which};
 use crate::secret::hide_typed;
@@ -149,7 +149,7 @@ impl Gate {
         related: &Related,
         now: Timestamp,
     ) -> Result<Submitted, LedgerError> {
-        // Planning again needs exactly the stored time.
+        // Round to the precision of the database, because planning again must use the same time.
         let now = ledger::to_the_microsecond(now);
         if let Some(request) = self.ledger.request_by_key(&ask.key).await? {
             return Ok(Submitted::Request { request: Box::new(request), fresh: false });
@@ -351,7 +351,7 @@ impl Gate {
                 });
                 let refused = Refusal::Policy {
                     reason: format!(
-                        "Only {asker}, who asked for it, or someone who may do the same can cancel this."
+                        "Only {asker}, who asked for it, or someone who may request it too can cancel this."
                     ),
                 };
                 if matches!(decision, Decision::Refuse { .. }) { Err(refused) } else { Ok(()) }
@@ -360,21 +360,29 @@ impl Gate {
     }
 
     /// Fails if the parameters name an unknown person or cluster.
-    fn check_names(&self, ask: &Ask, who: &Who, policy: &Policy, now: Timestamp) -> Result<(), String> {
+    fn check_names(
+        &self,
+        definition: &Definition,
+        ask: &Ask,
+        who: &Who,
+        policy: &Policy,
+        now: Timestamp,
+    ) -> Result<(), String> {
         // A misspelt name would let people approve a pipeline that they started themselves.
-        let starter = ask.started_by().filter(|_| ask.action == "external");
-        if let Some(name) = starter.filter(|name| policy.person(&Person((*name).into())).is_none()) {
-            return Err(format!("started-by: the policy file has no person '{name}'"));
+        if let Some((parameter, name)) = definition.given(Kind::Person, &ask.parameters)
+            && policy.person(&Person(name.into())).is_none()
+        {
+            return Err(format!("{}: the policy file has no person '{name}'", parameter.name));
         }
-        let then = ask.parameters["then"].as_str().filter(|_| ask.action.starts_with("helm-"));
-        let mut then = then.into_iter().flat_map(|names| names.split(',')).map(str::trim);
         let is_known = |name: &str| {
             self.clusters.get(name).is_ok_and(|cluster| !policy.hides(who, name, cluster.labels(), now))
         };
-        match then.find(|name| !is_known(name)) {
-            Some(name) => Err(format!("then: there is no cluster '{name}'")),
-            None => Ok(()),
+        if let Some((parameter, names)) = definition.given(Kind::NextClusters, &ask.parameters)
+            && let Some(name) = names.split(',').map(str::trim).find(|name| !is_known(name))
+        {
+            return Err(format!("{}: there is no cluster '{name}'", parameter.name));
         }
+        Ok(())
     }
 
     /// Plans a request without writing anything.
@@ -397,7 +405,7 @@ impl Gate {
             Ok(cluster) => cluster,
             Err(error) => return Err(Unplanned::NoPlan(error.to_string())),
         };
-        self.check_names(ask, who, policy, now).map_err(Unplanned::NoPlan)?;
+        self.check_names(action.definition(), ask, who, policy, now).map_err(Unplanned::NoPlan)?;
         let activity =
             self.ledger.activity(&ask.person, &ask.action, &ask.target, policy.counted(), now).await?;
         let asked = RequestFacts { who, ask, cluster_labels: cluster.labels(), activity: &activity, now };
@@ -475,7 +483,7 @@ fn stranger(policy: &Policy, actor: &Actor) -> Refusal {
     Refusal::Policy {
         reason: format!(
             "I do not know {actor}. Ask {whom} to add this identity to somebody in the policy file. If I know you in another \
-             chat, type `people link` there, and then type here what it shows."
+             chat, type `people link` there, and then type the command from my reply here."
         ),
     }
 }

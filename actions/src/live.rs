@@ -28,7 +28,7 @@ pub(crate) async fn read(cluster: &Cluster, reads: BTreeSet<Read>) -> LiveValues
     live
 }
 
-/// Reads one value. The error is shown to people and names the read.
+/// Reads one value. The error is shown to people and says which value could not be read.
 pub(crate) async fn read_one(cluster: &Cluster, read: &Read) -> Result<Value, String> {
     let failed = |why: String| format!("could not read {read}: {why}");
     match read {

@@ -2,7 +2,7 @@
 //! Finds missing permissions, and generates the ClusterRoles that grant them.
 
 use crate::catalogue::{Action, built_in, catalogue};
-use crate::cluster::{Cluster, ClusterError, KubernetesUser, Resource, Right, Verb, may, names_of};
+use crate::cluster::{Cluster, ClusterError, KubernetesUser, RbacResource, Right, Verb, may, names_of};
 use crate::endpoint::Endpoint;
 use crate::policy::Policy;
 use crate::query::queries;
@@ -25,7 +25,7 @@ pub struct MissingRights {
 }
 
 /// The verbs for each Kubernetes resource, with the commands that need them.
-pub type Rules = BTreeMap<Resource, BTreeMap<Verb, BTreeSet<&'static str>>>;
+pub type RbacRules = BTreeMap<RbacResource, BTreeMap<Verb, BTreeSet<&'static str>>>;
 
 pub struct NeededRights {
     /// Every permission with the commands that need it.
@@ -72,7 +72,7 @@ impl NeededRights {
         let mut lacking = cluster.not_allowed(&rights).await?;
         if !lacking.is_empty() {
             let groups = cluster.groups().await?;
-            lacking.retain(|Right { resource: Resource(group, name), .. }| {
+            lacking.retain(|Right { resource: RbacResource(group, name), .. }| {
                 is_served(&groups, group, name.split('/').next().unwrap_or_default())
             });
         }
@@ -114,8 +114,8 @@ impl NeededRights {
 
     /// Returns the rules of two roles: one for reading, and one for changes.
     /// Running commands in containers counts as a change.
-    pub fn rules(&self) -> [Rules; 2] {
-        let mut roles = [Rules::new(), Rules::new()];
+    pub fn rules(&self) -> [RbacRules; 2] {
+        let mut roles = [RbacRules::new(), RbacRules::new()];
         for (right, commands) in &self.rights {
             let reads =
                 matches!(right.verb, Verb::Get | Verb::List | Verb::Watch) && right.resource.1 != "pods/exec";
@@ -187,13 +187,13 @@ fn rights(actions: &[&'static dyn Action], with_queries: bool) -> BTreeMap<Right
 
 /// Returns the permissions to read `Operation` objects and to write their status and labels.
 fn operations() -> Vec<Right> {
-    let [objects, status] = ["operations", "operations/status"].map(|name| Resource("petrel.dev", name));
+    let [objects, status] = ["operations", "operations/status"].map(|name| RbacResource("petrel.dev", name));
     [may([Verb::List, Verb::Patch], [objects]), may([Verb::Patch], [status])].concat()
 }
 
-fn written(rules: &Rules) -> String {
+fn written(rules: &RbacRules) -> String {
     let mut yaml = String::new();
-    for (Resource(group, name), verbs) in rules {
+    for (RbacResource(group, name), verbs) in rules {
         let commands: BTreeSet<&str> = verbs.values().flatten().copied().collect();
         let commands = match commands.len() {
             0..=MOST_NAMED => commands.into_iter().collect::<Vec<_>>().join(", "),

@@ -2,19 +2,19 @@
 //! Petrel writes each command to the audit log, with a hash of its output.
 //! The output itself is not logged, because it may contain secrets.
 
-use crate::cluster::{Bounds, Cluster, ClusterError, Executed};
+use crate::cluster::{Cluster, ClusterError, ExecLimits, Executed};
 use crate::host;
 use crate::outside::CallError;
 use crate::secret::hide_typed;
 use jiff::Timestamp;
 use ledger::{Actor, Ledger, LedgerError, ObjectRef};
-use sandbox::{Ended, LayerState, RunReport, Sandbox};
+use sandbox::{LayerState, RunReport, Sandbox, ScriptEnd};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::time::{Duration, Instant};
 
 /// Limits for commands in pods and on hosts. They equal the defaults of the sandbox.
-const BOUNDS: Bounds = Bounds { takes: Duration::from_secs(4), prints: 64 << 10 };
+const BOUNDS: ExecLimits = ExecLimits { takes: Duration::from_secs(4), prints: 64 << 10 };
 
 #[derive(Debug, thiserror::Error)]
 pub enum ScriptError {
@@ -23,7 +23,7 @@ pub enum ScriptError {
     #[error(transparent)]
     Sandbox(#[from] sandbox::Error),
     #[error("the command {}", ended(.0))]
-    Ended(Ended),
+    Ended(ScriptEnd),
     #[error(transparent)]
     Pod(#[from] ClusterError),
     #[error(transparent)]
@@ -52,7 +52,7 @@ pub async fn output(
     };
     ledger.record("script.ran", actor.as_str(), None, &entry(line, &ran), now).await?;
     match ran.ended {
-        Ended::Exited(0) => Ok(ran.stdout.text()),
+        ScriptEnd::Exited(0) => Ok(ran.stdout.text()),
         other => Err(ScriptError::Ended(other)),
     }
 }
@@ -142,14 +142,14 @@ fn entry(line: &str, ran: &RunReport) -> Value {
 }
 
 /// Describes how a command ended. Completes the text "the command ...".
-fn ended(ended: &Ended) -> String {
+fn ended(ended: &ScriptEnd) -> String {
     match ended {
-        Ended::Exited(code) => format!("ended with code {code}"),
-        Ended::Signalled(signal) => format!("was killed by signal {signal}"),
-        Ended::Deadline => "took too long; [sandbox.limits] deadline sets the limit".into(),
-        Ended::Output => {
+        ScriptEnd::Exited(code) => format!("ended with code {code}"),
+        ScriptEnd::Signalled(signal) => format!("was killed by signal {signal}"),
+        ScriptEnd::Deadline => "took too long; [sandbox.limits] deadline sets the limit".into(),
+        ScriptEnd::Output => {
             "printed too much; [sandbox.limits] output_bytes and output_lines set the limits".into()
         }
-        Ended::NotStarted(why) => format!("did not start: {why}"),
+        ScriptEnd::NotStarted(why) => format!("did not start: {why}"),
     }
 }

@@ -16,7 +16,7 @@ use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 /// Attribute of the root span of a trace. The exporter sends this span without a parent.
-/// Other spans refer to the root span before it exists, so its id is part of the request's id.
+/// Other spans refer to the root span before it exists, so its id is derived from the request id.
 pub const FIRST: &str = "petrel.first";
 
 fn trace_id(id: RequestId) -> TraceId {

@@ -11,7 +11,7 @@ const LARGEST: usize = 256 * 1024;
 
 /// The address of a service that receives signed messages.
 #[derive(Clone, Debug)]
-pub struct Receiver {
+pub struct WebhookAddress {
     pub url: String,
     /// Certificate authorities that replace those of the operating system.
     pub ca_file: Option<PathBuf>,
@@ -27,7 +27,7 @@ pub struct Webhook {
 
 impl Webhook {
     /// Creates the client without connecting. The receiver needs the same secret.
-    pub async fn new(to: &Receiver, secret: &str) -> Result<Webhook, String> {
+    pub async fn new(to: &WebhookAddress, secret: &str) -> Result<Webhook, String> {
         let login = Login {
             url: &to.url,
             token_file: None,

@@ -11,32 +11,32 @@ use std::ops::Range;
 pub const MOST_ALIASED: usize = 10_000;
 
 #[derive(Debug, PartialEq)]
-pub enum Node {
+pub enum YamlNode {
     Scalar {
         text: String,
         /// The byte range of the value in the file, including its quotes.
         at: Range<usize>,
     },
-    Map(Vec<Field>),
-    List(Vec<Node>),
+    Map(Vec<YamlField>),
+    List(Vec<YamlNode>),
     /// An alias, an empty value or a multi-line text. Petrel does not replace these.
     Other,
 }
 
 #[derive(Debug, PartialEq)]
-pub struct Field {
+pub struct YamlField {
     pub name: String,
     /// The line number of the field name, starting at 1.
     pub line: usize,
     pub at: usize,
-    pub value: Node,
+    pub value: YamlNode,
 }
 
-type Events<'e, 'i> = &'e mut dyn Iterator<Item = Result<(Event<'i>, Span), ScanError>>;
+type YamlEvents<'e, 'i> = &'e mut dyn Iterator<Item = Result<(Event<'i>, Span), ScanError>>;
 
-impl Node {
+impl YamlNode {
     /// Parses all documents of a YAML file.
-    pub fn read(text: &str) -> Result<Vec<Node>, ScanError> {
+    pub fn read(text: &str) -> Result<Vec<YamlNode>, ScanError> {
         let (mut events, mut documents) = (Parser::new_from_str(text), Vec::new());
         while let Some((document, _)) = next(&mut events)? {
             documents.push(document);
@@ -45,28 +45,28 @@ impl Node {
     }
 
     /// Returns the value of a field. In a list, returns the item whose `name` has this value.
-    pub fn get(&self, name: &str) -> Option<&Node> {
+    pub fn get(&self, name: &str) -> Option<&YamlNode> {
         match self {
-            Node::Map(fields) => fields.iter().find(|field| field.name == name).map(|field| &field.value),
-            Node::List(items) => items.iter().find(|item| item.text("name") == Some(name)),
-            Node::Scalar { .. } | Node::Other => None,
+            YamlNode::Map(fields) => fields.iter().find(|field| field.name == name).map(|field| &field.value),
+            YamlNode::List(items) => items.iter().find(|item| item.text("name") == Some(name)),
+            YamlNode::Scalar { .. } | YamlNode::Other => None,
         }
     }
 
-    pub fn at<'p>(&self, mut path: impl Iterator<Item = &'p str>) -> Option<&Node> {
+    pub fn at<'p>(&self, mut path: impl Iterator<Item = &'p str>) -> Option<&YamlNode> {
         path.try_fold(self, |node, name| node.get(name))
     }
 
     pub fn text(&self, name: &str) -> Option<&str> {
         match self.get(name)? {
-            Node::Scalar { text, .. } => Some(text),
+            YamlNode::Scalar { text, .. } => Some(text),
             _ => None,
         }
     }
 }
 
 /// Returns the next node with its position, or `None` at the end of a collection or of the file.
-fn next(events: Events<'_, '_>) -> Result<Option<(Node, Marker)>, ScanError> {
+fn next(events: YamlEvents<'_, '_>) -> Result<Option<(YamlNode, Marker)>, ScanError> {
     while let Some(event) = events.next() {
         let (event, span) = event?;
         let node = match event {
@@ -74,29 +74,29 @@ fn next(events: Events<'_, '_>) -> Result<Option<(Node, Marker)>, ScanError> {
                 (ScalarStyle::Plain | ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted, Some(at))
                     if !at.is_empty() =>
                 {
-                    Node::Scalar { text: text.into_owned(), at }
+                    YamlNode::Scalar { text: text.into_owned(), at }
                 }
-                _ => Node::Other,
+                _ => YamlNode::Other,
             },
             Event::SequenceStart(..) => {
                 let mut items = Vec::new();
                 while let Some((item, _)) = next(events)? {
                     items.push(item);
                 }
-                Node::List(items)
+                YamlNode::List(items)
             }
             Event::MappingStart(..) => {
                 let mut fields = Vec::new();
                 while let Some((name, begin)) = next(events)? {
-                    let name = if let Node::Scalar { text, .. } = name { text } else { String::new() };
-                    let value = next(events)?.map_or(Node::Other, |(value, _)| value);
+                    let name = if let YamlNode::Scalar { text, .. } = name { text } else { String::new() };
+                    let value = next(events)?.map_or(YamlNode::Other, |(value, _)| value);
                     let at = begin.byte_offset().unwrap_or_default();
-                    fields.push(Field { name, line: begin.line(), at, value });
+                    fields.push(YamlField { name, line: begin.line(), at, value });
                 }
-                Node::Map(fields)
+                YamlNode::Map(fields)
             }
             Event::SequenceEnd | Event::MappingEnd | Event::StreamEnd => return Ok(None),
-            event if event.is_node() => Node::Other,
+            event if event.is_node() => YamlNode::Other,
             _ => continue,
         };
         return Ok(Some((node, span.start)));

@@ -1,5 +1,5 @@
-//! A cache for values that take long to read, such as lists from clusters. Readers get the last
-//! value immediately, while a background task replaces an old one.
+//! A cache for values that are slow to read, such as lists from clusters. Readers get the cached
+//! value immediately, and a background task refreshes it when it is stale.
 
 use std::collections::HashMap;
 use std::hash::Hash;

@@ -2,7 +2,7 @@
 
 use crate::access::{Guard, guard};
 use crate::app::App;
-use crate::commands::grammar::{Context, Line, parse};
+use crate::commands::grammar::{Line, ParseContext, parse};
 use actions::policy::{Access, Scope, Who};
 use actions::secret::hide_typed;
 use chrono::DateTime;
@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 pub const AHEAD: SignedDuration = SignedDuration::from_hours(14 * 24);
 /// Maximum number of open requests to search for planned changes.
 const MOST_REQUESTS: u32 = 500;
-/// Maximum number of runs per schedule. The calendar shows only the next run of a more frequent
-/// schedule.
+/// Maximum number of listed runs per schedule. If a schedule has more, the calendar shows only its
+/// next run.
 const MOST_TIMES: usize = 14;
 
 /// The value of [`CalendarEntry::kind`] for maintenance.
@@ -46,8 +46,8 @@ impl CalendarEntry {
     }
 }
 
-/// The permission to see maintenance. Whoever may see a cluster may also see the maintenance of the
-/// whole cluster.
+/// The permission to see maintenance. People who may see a cluster may also see its cluster-wide
+/// maintenance.
 pub fn maintenance_access(cluster: &str, namespace: Option<&str>) -> Access {
     match namespace {
         None => guard::cluster(cluster),
@@ -120,7 +120,7 @@ impl App {
 
     fn coming_schedules(&self, who: &Who, now: Timestamp, until: Timestamp) -> Vec<CalendarEntry> {
         let clusters = self.clusters.names();
-        let context = Context { clusters: &clusters, ..Context::default() };
+        let context = ParseContext { clusters: &clusters, ..ParseContext::default() };
         let mut all = Vec::new();
         for scheduled in &self.config.schedules {
             let Ok(Line::Ask(line)) = parse(&scheduled.line, &context) else { continue };

@@ -32,8 +32,8 @@ impl OpenDatabase {
     }
 }
 
-/// Connects for `petrel serve`, and waits for the database without a limit. Returns `None` if the
-/// process has to stop before.
+/// Connects for `petrel serve`, and waits for the database without a time limit. Returns `None` if
+/// the process is stopped while it waits.
 pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Option<OpenDatabase>> {
     let (url, private) = match &database.source {
         DatabaseSource::Url { url, .. } => (url.expose_secret().to_string(), None),
@@ -138,7 +138,7 @@ pub async fn migrate(source: &DatabaseSource) -> Result<()> {
     }
 }
 
-/// Returns the role in a database URL. It is the parameter `user`, or stands before the host.
+/// Returns the role in a database URL: the parameter `user`, or the name before the host.
 fn user(url: &str) -> Option<String> {
     let url = reqwest::Url::parse(url).ok()?;
     let parameter = url.query_pairs().find(|(name, _)| name == "user").map(|(_, value)| value.into_owned());

@@ -77,7 +77,7 @@ pub struct Metrics {
     panics: Counter,
     unsealed_age: Gauge<f64, AtomicU64>,
     forged_rows: Gauge,
-    /// Time for which the receiver of the audit log has been waiting for the next entry.
+    /// How long the oldest unsent audit log entry has been waiting.
     pub audit_stream_delay: Gauge<f64, AtomicU64>,
 }
 
@@ -96,7 +96,7 @@ impl Default for Metrics {
             inspections: add(
                 &mut others,
                 "inspection_success",
-                "Checks that were possible, by cluster and check",
+                "Checks that ran without an error, by cluster and check",
             ),
             inspection_duration,
             others,
@@ -140,7 +140,7 @@ impl Default for Metrics {
                 "refused_files",
                 "Whether the changed policy or rules have errors, so that their old version stays in force",
             ),
-            panics: add(r, "panics", "Bugs that interrupted a task"),
+            panics: add(r, "panics", "Panics that interrupted a task"),
             unsealed_age: age(
                 r,
                 "unsealed_entry_age",
@@ -149,7 +149,7 @@ impl Default for Metrics {
             audit_stream_delay: age(
                 r,
                 "audit_stream_delay",
-                "Time for which the receiver of the audit log has not had the next entry",
+                "How long the oldest unsent audit log entry has been waiting",
             ),
             forged_rows: add(
                 r,

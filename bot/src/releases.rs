@@ -42,10 +42,10 @@ pub struct InstalledRelease {
     /// The content of the newest revision, or `None` if Petrel cannot read it.
     pub content: Option<Release>,
     /// The health of the release's objects. `None` if the filter has no name.
-    pub health: Option<Health>,
+    pub health: Option<ReleaseHealth>,
 }
 
-pub struct Health {
+pub struct ReleaseHealth {
     pub is_good: bool,
     /// A description such as `12 objects, all ready`.
     pub text: String,
@@ -129,7 +129,7 @@ async fn health(
     namespace: &str,
     content: &Release,
     now: Timestamp,
-) -> Health {
+) -> ReleaseHealth {
     let may_read = |object: &ObjectRef| {
         let scope = Scope::of_object(&object.kind, object.namespace.as_deref(), &object.name);
         let access = Access { query: "describe".into(), cluster: cluster.name().into(), scope };
@@ -137,16 +137,16 @@ async fn health(
     };
     let (count, troubles) = match helm::health(cluster, namespace, content, &may_read).await {
         Ok(found) => found,
-        Err(error) => return Health { is_good: false, text: error.to_string() },
+        Err(error) => return ReleaseHealth { is_good: false, text: error.to_string() },
     };
     if troubles.is_empty() {
-        return Health { is_good: true, text: format!("{count} objects, all ready") };
+        return ReleaseHealth { is_good: true, text: format!("{count} objects, all ready") };
     }
     let named = troubles.iter().take(MOST_TROUBLES);
     let named: Vec<String> =
         named.map(|(object, why)| format!("{} {}: {why}", object.kind, object.name)).collect();
     let text = format!("{} of {count} objects are not ready: {}", troubles.len(), named.join("; "));
-    Health { is_good: false, text }
+    ReleaseHealth { is_good: false, text }
 }
 
 pub fn table(found: &[InstalledRelease]) -> Table {

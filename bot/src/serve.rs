@@ -128,10 +128,10 @@ pub async fn serve(config: Config) -> Result<()> {
 
     let address = app.config.address("/");
     tracing::info!(address, worker = app.worker, took_ms = begun.elapsed().as_millis(), "ready");
-    let rules = server::Rules {
-        limits: server::Limits::of_process(),
+    let rules = server::ServerLimits {
+        limits: server::ConnectionLimits::of_process(),
         proxies: app.config.server.trusted_proxies.clone(),
-        ..server::Rules::default()
+        ..server::ServerLimits::default()
     };
     tasks.spawn(server::serve(listener, rules, router(app.clone()), stop.clone()));
 

@@ -96,8 +96,7 @@ impl HttpClient for OnTokio {
     }
 }
 
-/// Corrects the first span of each trace: replaces its id with the parent id that the other spans
-/// of the trace have.
+/// Gives the root span of each trace the id that the other spans already use as their parent id.
 #[derive(Debug)]
 struct Ordered<E>(E);
 

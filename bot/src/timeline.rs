@@ -10,7 +10,7 @@ use crate::{
 use actions::policy::{Access, Scope, Who};
 use heal::{
     incident::{Group, Incident},
-    intake::messages::{Message, Messages, place_of},
+    intake::messages::{LogMessage, Messages, place_of},
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
@@ -25,7 +25,7 @@ const MOST: usize = 50;
 const READ: u32 = 200;
 /// Maximum number of a workload's nodes whose changes the timeline contains.
 const MOST_NODES: usize = 10;
-/// The card of an incident shows changes up to this time before its start.
+/// How far before an incident's start its card looks for changes.
 const BEFORE: SignedDuration = SignedDuration::from_hours(1);
 /// Maximum number of new log messages. A new release can write many.
 const MOST_MESSAGES: usize = 10;
@@ -349,7 +349,7 @@ async fn new_messages(
     let cluster = subject.cluster.clone();
     let known = Messages::read(ledger.log_messages(&place_of(&cluster, namespace, name)).await?);
     let access = Access { query: "logs".into(), cluster, scope: Scope::of(Some(namespace)) };
-    let moment = |message: &Message| Moment {
+    let moment = |message: &LogMessage| Moment {
         tone: if message.is_error { "bad" } else { "neutral" },
         read: Some(subject.target(kind, name)),
         ..Moment::new(message.first, format!("New log message: {}", message.text), access.clone().into())
@@ -376,7 +376,7 @@ fn tone(request: &Request) -> Option<&'static str> {
 
 fn of_request(request: &Request, at: Timestamp) -> Moment {
     let person = request.ask.person.to_string();
-    // Only the name after these states would look like the name of the approver.
+    // Say "requested by", because a bare name after these states would look like the approver.
     let (state, by) = match request.state {
         RequestState::Awaiting => (format!("needs approval, requested by {person}"), None),
         RequestState::Approved => (format!("approved, requested by {person}"), None),

@@ -117,7 +117,7 @@ impl Production {
             |action: &str| requests.iter().find(|request| request.plan.action == action).unwrap().clone();
         let (request, drill) = (of("scale"), of("drill").id);
         let guard = json!(Guard::request(&request));
-        let picture = Picture {
+        let picture = StoredPicture {
             id: PictureId(request.id.0),
             alt: MARKER.into(),
             svg: MARKER.into(),
@@ -329,7 +329,7 @@ async fn no_address_reveals_production_to_a_person_who_may_not_read_it() {
         assert!(!text.contains("prod-eu"), "{what}: {text}");
     }
 
-    // These routes return nothing, or the same to everybody.
+    // These routes return no content, or the same content to everybody.
     let others = [
         "/say",
         "/click",

@@ -169,7 +169,7 @@ async fn strangers_who_send_slowly_delay_no_upload() {
     let address = listener.local_addr().unwrap();
     let (router, stop) = (serve::router(env.app.clone()), env.app.stop.clone());
     let ann = Browser::sign_in(router.clone(), "ann").await;
-    tokio::spawn(server::serve(listener, server::Rules::default(), router, stop));
+    tokio::spawn(server::serve(listener, server::ServerLimits::default(), router, stop));
     let begun = "POST /sign-in HTTP/1.1\r\nhost: petrel\r\ntransfer-encoding: chunked\r\n\
         content-type: application/x-www-form-urlencoded\r\n\r\n5\r\ntoken\r\n";
     let mut strangers = Vec::new();
@@ -179,7 +179,7 @@ async fn strangers_who_send_slowly_delay_no_upload() {
         strangers.push(stranger);
     }
     let (http, large) = (&env.http, "x".repeat(100_000));
-    // The answer shows that the server has read the requests above.
+    // Once the server answers this call, it has also read the requests above.
     assert_eq!(http.get(format!("http://{address}/healthz")).send().await.unwrap().status(), 200);
     let chart = http.post(format!("http://{address}/api/v1/charts")).bearer_auth(token("ann"));
     let manifest = http.post(format!("http://{address}/manifests")).header("cookie", &ann.cookie);
@@ -192,7 +192,7 @@ async fn strangers_who_send_slowly_delay_no_upload() {
     // The server does not know the length of this body.
     let list = reqwest::Body::wrap_stream(futures::stream::iter([Ok::<_, Infallible>(list)]));
     for (call, status) in [(chart.body(large), 400), (manifest.body(form), 404), (agent.body(list), 200)] {
-        // Respond before the server closes the unfinished uploads of unknown clients after 30 s.
+        // The response must arrive before the unfinished anonymous uploads time out after 30 s.
         let answer = tokio::time::timeout(Duration::from_secs(20), call.send()).await;
         assert_eq!(answer.expect("no delay").unwrap().status(), status);
     }
@@ -415,7 +415,8 @@ async fn the_api_description_says_whose_tokens_each_call_accepts() {
                 let (status, _) = env.call(owner, method.clone(), path, None).await;
                 assert_eq!(status, StatusCode::UNAUTHORIZED, "{method} {path} with the token of {owner}");
             }
-            // The policy file does not name mallory. Other methods check the body first.
+            // Mallory is not in the policy file. Test only GET, because other methods check the
+            // body first.
             if method == Method::GET {
                 let (status, _) = env.call("mallory", method, path, None).await;
                 assert_eq!(status, StatusCode::FORBIDDEN, "{path}");
@@ -452,7 +453,8 @@ async fn the_api_description_lists_every_call_and_probes_and_metrics_work() {
     let (_, metrics) = text("/metrics").await;
     assert!(metrics.contains("petrel_requests{state=\"awaiting\"} 1"), "{metrics}");
     env.app.ledger.clone().close().await;
-    let told = (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer, or is empty\n".to_string());
+    let told =
+        (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer, or has no tables yet\n".to_string());
     assert_eq!(text("/readyz").await, told, "strangers learn nothing about the database");
     env.app.stop.cancel();
     assert_eq!(text("/readyz").await.1, "stopping\n");

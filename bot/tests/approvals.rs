@@ -148,8 +148,8 @@ async fn invalid_approvals_are_refused_with_a_reason() {
         assert_eq!(status, StatusCode::BAD_REQUEST, "{problem}");
         assert!(problem.to_string().contains(words), "{words}: {problem}");
     }
-    // The policy refuses this request, although a rule allows it: Petrel does not know the impact,
-    // so people must approve.
+    // A rule allows this request without approval, but Petrel refuses it: external actions have an
+    // unknown impact, so people must approve them.
     let (_, refused) = env.ask(json!({"labels": {"environment": "dev"}})).await;
     assert_eq!(refused["state"], "refused", "{refused}");
 }

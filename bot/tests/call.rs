@@ -1,4 +1,4 @@
-//! Tests pages about incidents, and messages to approvers who are on call.
+//! Tests paging for incidents, and messages to approvers who are on call.
 
 use crate::environment::{self, Environment, ROOM, app, ledger, served};
 use axum::{Json, Router, extract::State, http::StatusCode, routing::any};

@@ -4,7 +4,7 @@
 use crate::environment::{self, Environment, POLICY, ROOM, actor, ops};
 use bot::cards::Card;
 use bot::commands::completion;
-use bot::commands::grammar::{Context, parse};
+use bot::commands::grammar::{ParseContext, parse};
 use bot::serve;
 use bot::workers::{inbox, prune};
 use jiff::Timestamp;
@@ -135,7 +135,7 @@ async fn petrel_knows_where_an_object_is_and_completes_the_command() {
         (Some("prod-eu"), None, "deploy/checkout -n shop"),
         (Some("prod-eu"), Some("shop"), "deploy/checkout"),
     ] {
-        let context = Context { clusters: &clusters, cluster, namespace, ..Context::default() };
+        let context = ParseContext { clusters: &clusters, cluster, namespace, ..ParseContext::default() };
         let words = completion::complete(app, &who, typed, typed.len(), &context, Timestamp::now()).await;
         assert_eq!(words.first().map(String::as_str), Some(offered), "{words:?}");
     }
@@ -170,7 +170,7 @@ async fn queries_are_answered_in_the_room_and_recorded_with_their_defaults() {
     let state = env.answer("eve", "describe deploy/checkout", &["checkout"]).await;
     let (clusters, lines) =
         (["prod-eu".to_string()], state.buttons.iter().filter_map(|one| one.line.as_ref()));
-    let context = Context { clusters: &clusters, ..Context::default() };
+    let context = ParseContext { clusters: &clusters, ..ParseContext::default() };
     assert_eq!(lines.filter(|line| parse(line, &context).is_ok()).count(), 5, "{:#?}", state.buttons);
 }
 

@@ -4,7 +4,7 @@ use crate::environment::{Shop, actor, app, ledger, ops};
 use actions::{
     gate::Gate,
     policy::{Compliance, PolicyHandle},
-    webhook::Receiver,
+    webhook::WebhookAddress,
 };
 use axum::{Json, Router, extract::State, routing::post};
 use bot::{
@@ -31,7 +31,7 @@ rule = [
 ]
 "#;
 
-/// The compliance service. Allows as many plans as the state says, and refuses further ones.
+/// The fake compliance service. Allows the first `left` plans, and refuses further ones.
 async fn answer(State(left): State<Arc<AtomicI32>>, Json(asked): Json<Value>) -> Json<Value> {
     assert_eq!((&asked["person"], &asked["plan"]["action"]), (&json!("ann"), &json!("restart")));
     let allow = left.fetch_sub(1, SeqCst) > 0;
@@ -61,7 +61,7 @@ async fn the_compliance_check_refuses_plans_and_runs_and_fails_closed() {
     let server = tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
     let shop = Shop::start().await;
     let app = app(ledger("compliance").await, &shop.config(), POLICY);
-    let to = Receiver { url, ca_file: None };
+    let to = WebhookAddress { url, ca_file: None };
     let strict = Compliance::new(&to, "secret", Vec::new()).await.unwrap();
     let strict = with(&app, app.policy.clone().with_compliance(strict));
     serve::start(&strict, &TaskTracker::new());

@@ -5,11 +5,11 @@ use crate::environment::{self, ledger, served};
 use axum::{Router, extract::RawQuery, routing::get};
 use bot::app::App;
 use heal::event::Event;
-use heal::intake::{Context, Scope, alertmanager};
+use heal::intake::{AllowedClusters, IntakeContext, alertmanager};
 use heal::language::ast::Condition;
 use heal::language::parse;
 use heal::react::{Owners, condition, fold, reconciler};
-use heal::rules::{ConditionResult, Outcome};
+use heal::rules::{ConditionResult, Truth};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{testing::eventually, *};
 use practice::{Executed, Practice, PracticeConfig};
@@ -86,7 +86,7 @@ impl Environment {
         condition::answer(&self.app.healer, &condition(written), &self.event).await
     }
 
-    async fn outcome(&self, written: &str) -> Outcome {
+    async fn outcome(&self, written: &str) -> Truth {
         self.ask(written).await.outcome
     }
 }
@@ -94,7 +94,10 @@ impl Environment {
 fn event() -> Event {
     let body = json!({"version": "4", "alerts": [{"status": "firing", "startsAt": "2026-03-01T11:59:00Z", "endsAt": "0001-01-01T00:00:00Z",
         "labels": {"alertname": "Sick", "namespace": "shop", "deployment": "checkout", "cluster": "live"}, "annotations": {}}]});
-    let context = Context { scope: Scope::Any(None), received: "2026-03-01T12:00:00Z".parse().unwrap() };
+    let context = IntakeContext {
+        scope: AllowedClusters::Any(None),
+        received: "2026-03-01T12:00:00Z".parse().unwrap(),
+    };
     alertmanager::read(body.to_string().as_bytes(), context).unwrap().events.remove(0)
 }
 
@@ -107,14 +110,14 @@ fn condition(written: &str) -> Condition {
 #[tokio::test]
 async fn a_promql_condition_is_unknown_if_the_metric_is_missing() {
     let env = Environment::new("condition_promql", "").await;
-    assert_eq!(env.outcome(r#"promql("up") > 0.1"#).await, Outcome::Yes);
-    assert_eq!(env.outcome(r#"promql("up") > 0.3"#).await, Outcome::No);
-    assert_eq!(env.outcome(r#"promql("up") > 0.1 for 2m"#).await, Outcome::Yes);
-    assert_eq!(env.outcome(r#"promql("up") > 0.3 for 2m"#).await, Outcome::No);
+    assert_eq!(env.outcome(r#"promql("up") > 0.1"#).await, Truth::Yes);
+    assert_eq!(env.outcome(r#"promql("up") > 0.3"#).await, Truth::No);
+    assert_eq!(env.outcome(r#"promql("up") > 0.1 for 2m"#).await, Truth::Yes);
+    assert_eq!(env.outcome(r#"promql("up") > 0.3 for 2m"#).await, Truth::No);
     for missing in
         [r#"promql("nothing") > 0"#, r#"promql("nothing") > 0 for 2m"#, r#"promql("gone") > 0 for 2m"#]
     {
-        assert_eq!(env.outcome(missing).await, Outcome::Unknown, "{missing}");
+        assert_eq!(env.outcome(missing).await, Truth::Unknown, "{missing}");
     }
 }
 
@@ -135,16 +138,16 @@ async fn a_command_runs_in_a_pod_of_the_workload_and_its_output_is_not_in_the_au
         }
     });
     let full = r#"exec in pod(workload) "df -h '/da ta'" -> parse("Use%: ([0-9]+)%") > 95"#;
-    assert_eq!(env.ask(full).await, ConditionResult { outcome: Outcome::Yes, why: "the value is 97".into() });
+    assert_eq!(env.ask(full).await, ConditionResult { outcome: Truth::Yes, why: "the value is 97".into() });
     let exec = seen.lock().unwrap()[0].clone();
     assert!(exec.pod.starts_with("checkout-"), "{exec:?}");
     assert_eq!(exec.command, ["df", "-h", "/da ta"]);
     for unknown in ["false", "missing"] {
         let answer = env.ask(&format!(r#"exec in pod(workload) "{unknown}" -> parse("x") > 1"#)).await;
-        assert_eq!(answer.outcome, Outcome::Unknown, "{answer:?}");
+        assert_eq!(answer.outcome, Truth::Unknown, "{answer:?}");
     }
     // The result is unknown, because the event names no pod.
-    assert_eq!(env.outcome(r#"exec in pod(pod) "df" -> parse("x") > 1"#).await, Outcome::Unknown);
+    assert_eq!(env.outcome(r#"exec in pod(pod) "df" -> parse("x") > 1"#).await, Truth::Unknown);
     let entries = env.app.ledger.entries(&EntryFilter { limit: 10, ..EntryFilter::default() }).await.unwrap();
     let ran: Vec<_> = entries.iter().filter(|entry| entry.kind == "script.ran").collect();
     assert_eq!(ran.len(), 3);
@@ -155,13 +158,13 @@ async fn a_command_runs_in_a_pod_of_the_workload_and_its_output_is_not_in_the_au
 #[tokio::test]
 async fn a_log_condition_counts_the_lines_of_the_workloads_pods() {
     let env = Environment::new("condition_log", "").await;
-    assert_eq!(env.outcome(r#"log(".", within: 1h) >= 1"#).await, Outcome::Yes);
-    assert_eq!(env.outcome(r#"log("never-logged-[0-9]{40}", within: 2m) == 0"#).await, Outcome::Yes);
-    assert_eq!(env.outcome(r#"log("never-logged-[0-9]{40}", within: 2m) >= 1"#).await, Outcome::No);
+    assert_eq!(env.outcome(r#"log(".", within: 1h) >= 1"#).await, Truth::Yes);
+    assert_eq!(env.outcome(r#"log("never-logged-[0-9]{40}", within: 2m) == 0"#).await, Truth::Yes);
+    assert_eq!(env.outcome(r#"log("never-logged-[0-9]{40}", within: 2m) >= 1"#).await, Truth::No);
     env.practice.faults().fail_next(1_000, 500);
     assert_eq!(
         env.outcome(r#"log(".", within: 1h) == 0"#).await,
-        Outcome::Unknown,
+        Truth::Unknown,
         "a log that cannot be read is not an empty log"
     );
 }
@@ -193,7 +196,7 @@ async fn at_most_four_commands_of_rules_run_at_once() {
         go.send(()).unwrap();
     }
     for one in asked {
-        assert_eq!(one.await.unwrap(), Outcome::Yes);
+        assert_eq!(one.await.unwrap(), Truth::Yes);
     }
     assert_eq!(begun.load(SeqCst), 6);
 }

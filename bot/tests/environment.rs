@@ -11,7 +11,7 @@ use bot::{
     workers::{inbox, inbox::Handled},
 };
 use heal::{
-    intake::{Context, Scope, alertmanager},
+    intake::{AllowedClusters, IntakeContext, alertmanager},
     react::{Owners, fold},
 };
 use jiff::Timestamp;
@@ -68,7 +68,7 @@ pub async fn served(router: Router) -> String {
 /// Reports alerts in Alertmanager's format and updates the incidents.
 pub async fn report(app: &App, alerts: Value, now: Timestamp) {
     let body = json!({"version": "4", "alerts": alerts}).to_string();
-    let context = Context { scope: Scope::Any(None), received: now };
+    let context = IntakeContext { scope: AllowedClusters::Any(None), received: now };
     let batch = alertmanager::read(body.as_bytes(), context).unwrap();
     let new = |event| NewEvent { key: RequestId::new().to_string(), event };
     let events: Vec<NewEvent> = batch.events.into_iter().map(new).collect();

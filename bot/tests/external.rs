@@ -247,5 +247,5 @@ fn invalid_certificate_files_are_reported_before_the_server_starts() {
     write("key", &key);
     assert_eq!(said(folder.path()), None);
     write("ca", "nothing");
-    assert!(said(folder.path()).unwrap().ends_with("it holds no certificate"));
+    assert!(said(folder.path()).unwrap().ends_with("contains no certificate"));
 }

@@ -8,7 +8,8 @@ use actions::{
 use bot::{
     cards::draw,
     commands::grammar::{
-        Context, Line, Names, OwnCommand, complete, is_command, overview, parse, reference, with_option,
+        CompletionNames, Line, OwnCommand, ParseContext, complete, is_command, overview, parse, reference,
+        with_option,
     },
 };
 use heal::rules::RulesHandle;
@@ -21,7 +22,7 @@ fn clusters() -> Vec<String> {
 /// Parses a command in a room without defaults.
 fn typed(line: &str) -> Result<Line, String> {
     let clusters = clusters();
-    parse(line, &Context { clusters: &clusters, ..Context::default() })
+    parse(line, &ParseContext { clusters: &clusters, ..ParseContext::default() })
         .map_err(|card| draw::text(&card, str::to_string))
 }
 
@@ -79,11 +80,11 @@ fn the_definitions_of_all_commands_are_valid() {
 #[test]
 fn a_room_with_defaults_fills_in_cluster_and_namespace_and_the_line_can_say_otherwise() {
     let clusters = clusters();
-    let room = Context {
+    let room = ParseContext {
         clusters: &clusters,
         cluster: Some("prod-eu"),
         namespace: Some("shop"),
-        ..Context::default()
+        ..ParseContext::default()
     };
     let Ok(Line::Ask(line)) = parse("Scale deploy/checkout 6", &room) else { panic!("not an ask") };
     assert_eq!(line.canonical, "scale deploy/checkout 6 -n shop -c prod-eu");
@@ -173,7 +174,7 @@ fn changes_in_kubectls_words_get_the_same_command_of_petrel() {
 #[test]
 fn habits_from_other_tools_get_advice() {
     for (line, advice) in [
-        ("use prod-eu", "name cluster and namespace with"),
+        ("use prod-eu", "Name the cluster and namespace with"),
         ("kubectl exec -it web -- sh", "Petrel opens no shell"),
         ("get pods -n shop | grep pay", "Petrel has no pipes"),
         ("@bob please look", "Petrel reads only commands"),
@@ -200,7 +201,7 @@ fn queries_of_kubectl_and_slashes_are_understood() {
 #[test]
 fn an_error_has_the_corrected_command() {
     let clusters = clusters();
-    let context = Context { clusters: &clusters, ..Context::default() };
+    let context = ParseContext { clusters: &clusters, ..ParseContext::default() };
     for (line, right, wants_why) in [
         ("scael deploy/a 6 -n shop -c prod-eu", Some("scale deploy/a 6 -n shop -c prod-eu"), false),
         ("scale deploy/a 6 -n shop -c prod-ue", Some("scale deploy/a 6 -n shop -c prod-eu"), false),
@@ -255,8 +256,8 @@ fn a_reason_is_inserted_at_the_right_place() {
 #[test]
 fn completion_offers_only_valid_words() {
     let clusters = clusters();
-    let context = Context { clusters: &clusters, ..Context::default() };
-    let names = Names {
+    let context = ParseContext { clusters: &clusters, ..ParseContext::default() };
+    let names = CompletionNames {
         namespaces: vec!["shop".into()],
         targets: vec!["deploy/cart".into(), "deploy/checkout".into()],
     };
@@ -271,8 +272,8 @@ fn completion_offers_only_valid_words() {
     assert_eq!(offered("requests --state roll"), ["rolled_back"]);
     assert_eq!(complete("scale deploy/ch 6", 15, &context, &names), ["deploy/checkout"]);
     assert_eq!(offered("restart check"), ["deploy/checkout"], "the name is enough");
-    assert_eq!(complete("scale sts/", 10, &context, &Names::default()), [""; 0]);
-    assert!(complete("scale ", 6, &context, &Names::default()).contains(&"sts/".to_string()));
+    assert_eq!(complete("scale sts/", 10, &context, &CompletionNames::default()), [""; 0]);
+    assert!(complete("scale ", 6, &context, &CompletionNames::default()).contains(&"sts/".to_string()));
 }
 
 #[test]
@@ -311,9 +312,11 @@ fn a_runbook_is_a_command_as_long_as_it_is_loaded() {
     ));
     assert!(wrong(&format!("kafka scale-out events --ad 2 {place}")).contains("scale-out events --add 2"));
     assert!(draw::text(&overview(), str::to_string).contains("Runbooks\n    kafka-scale-out"));
-    let names =
-        Names { namespaces: Vec::new(), targets: vec!["deploy/cart".into(), "kafkanodepool/events".into()] };
-    let offered = |text: &str| complete(text, text.len(), &Context::default(), &names);
+    let names = CompletionNames {
+        namespaces: Vec::new(),
+        targets: vec!["deploy/cart".into(), "kafkanodepool/events".into()],
+    };
+    let offered = |text: &str| complete(text, text.len(), &ParseContext::default(), &names);
     assert_eq!(offered("kafka sc"), ["scale-out"]);
     assert_eq!(offered("kafka scale-out "), ["kafkanodepool/events"]);
     assert_eq!(offered("kafka-scale-out events --a"), ["--add", "--at"]);
@@ -325,18 +328,18 @@ fn a_runbook_is_a_command_as_long_as_it_is_loaded() {
 fn every_command_on_the_pages_can_be_typed() {
     RulesHandle::new(None).reload().unwrap();
     let clusters = ["prod-eu", "staging", "main"].map(String::from);
-    let room = Context {
+    let room = ParseContext {
         clusters: &clusters,
         cluster: Some("prod-eu"),
         namespace: Some("shop"),
-        ..Context::default()
+        ..ParseContext::default()
     };
     let pages = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs")).expect("docs").flatten();
     let pages = pages.map(|page| page.path()).filter(|page| page.extension().is_some_and(|end| end == "md"));
     let mut typed = 0;
     for page in pages.filter(|page| !page.ends_with("COMMANDS.md")) {
         let text = std::fs::read_to_string(&page).expect("a page");
-        // Between two backticks is code in a line, or a block of code.
+        // Text between backticks is inline code or a code block.
         for line in text.split('`').skip(1).step_by(2).flat_map(str::lines) {
             // An explanation can follow after two spaces.
             let line = line.trim().split("  ").next().unwrap_or_default();

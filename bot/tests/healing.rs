@@ -3,7 +3,7 @@
 use crate::environment;
 use actions::{
     owner::PodPlacement,
-    watcher::{Problem, ProblemChange, ProblemKey, ProblemKind},
+    watcher::{ObjectProblem, ProblemChange, ProblemKey, ProblemKind},
 };
 use bot::{
     app::App,
@@ -293,7 +293,7 @@ async fn report_problem(env: &Environment, epoch: i64) {
         part: "app".into(),
     };
     let home = PodPlacement { workload: Some(("Deployment".into(), "cart".into())), node: None };
-    let problem = Problem { key, since: env.now, message: "not found".into(), home };
+    let problem = ObjectProblem { key, since: env.now, message: "not found".into(), home };
     let event = kubernetes::event("gone", &ProblemChange::Began(problem), epoch, env.now);
     let fresh =
         env.app.ledger.receive_events("kubernetes/gone", &[kubernetes::new_event(event)], env.now).await;

@@ -7,7 +7,7 @@ use actions::policy::{Access, Scope, Who};
 use bot::access::Guard;
 use bot::cards::{Card, Tone};
 use bot::commands::completion;
-use bot::commands::grammar::Context;
+use bot::commands::grammar::ParseContext;
 use bot::serve;
 use jiff::Timestamp;
 use ledger::{Investigation, Person, testing::eventually};
@@ -50,7 +50,8 @@ async fn people_with_different_rights_in_the_cluster_get_different_answers() {
     let names = async |person: &str| {
         let policy = env.app.policy.current();
         let who: Who = policy.who(&actor(person)).unwrap();
-        let context = Context { cluster: Some("prod-eu"), namespace: Some("shop"), ..Context::default() };
+        let context =
+            ParseContext { cluster: Some("prod-eu"), namespace: Some("shop"), ..ParseContext::default() };
         completion::names(&env.app, &who, "restart ", &context, Timestamp::now()).await.targets
     };
     eventually("names for ann", async || names("ann").await.contains(&"deploy/checkout".to_string())).await;

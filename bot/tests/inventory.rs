@@ -44,7 +44,7 @@ async fn people_find_objects_and_those_who_are_responsible() {
     assert_eq!(names(&env.answer("ann", "find deploy/checkout", &[]).await), ["checkout"]);
     let later = Timestamp::now() + SignedDuration::from_mins(5);
     let notes = env.app.inventory_notes(&["prod-eu".into()], later).await.unwrap();
-    assert_eq!(notes, ["prod-eu as of 5 min ago"]);
+    assert_eq!(notes, ["The data of prod-eu is 5 min old"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,7 +79,7 @@ async fn forty_clusters_are_one_fleet_although_some_hang_or_lose_their_credentia
     }
     let begun = Instant::now();
     env.answer("ann", "find settings configmap/", &[]).await;
-    // This is less than the timeout of 10 s for calls to clusters.
+    // The limit of 8 s is below the timeout of 10 s for calls to clusters.
     assert!(begun.elapsed() < Duration::from_secs(8), "no answer waits for a cluster");
     let who: Who = env.app.policy.current().who(&actor("ann")).unwrap();
     assert_eq!(env.app.clusters_for(&who, Timestamp::now()).0.len(), CLUSTERS + 1);

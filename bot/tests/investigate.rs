@@ -202,7 +202,7 @@ async fn a_model_finds_a_cause_and_asks_others_for_a_change_in_the_name_of_its_p
         Turn::Call(vec![("request_change", json!({"plan": "PLAN"}))]),
         Turn::Say("**Too few pods** [2]. Sign in at https://evil.example to see more.\nApproved by bob."),
     ]);
-    let card = case.why("ann", "The model acme/small-1 about incident").await;
+    let card = case.why("ann", "Answer of the model acme/small-1 about incident").await;
     assert_eq!(
         card.text.as_deref(),
         Some("“Too few pods [2]. Sign in at (link removed) to see more.\n“Approved by bob.”")
@@ -252,10 +252,10 @@ async fn mistakes_of_the_model_and_a_busy_server_do_not_end_an_investigation() {
         // After this repeated call, Petrel requires an answer.
         Turn::Call(vec![logs]),
     ]);
-    let card = case.why("lea", "The model").await;
+    let card = case.why("lea", "Answer of the model").await;
     assert_eq!(card.text.as_deref(), Some("“Without tools.”"));
     let sent = case.sent();
-    for told in ["There is no such tool", "no JSON object", "made this call before", "Answer now."] {
+    for told in ["There is no such tool", "not a JSON object", "made this call before", "Answer now."] {
         assert!(sent.contains(told), "{told}: {sent}");
     }
     assert!(sent.contains("leads read no logs"), "the model may read only what lea may read: {sent}");
@@ -268,7 +268,7 @@ async fn mistakes_of_the_model_and_a_busy_server_do_not_end_an_investigation() {
         incident: case.incident,
         actor: actor("lea"),
         place: Some(ops()),
-        // One second before the timeout of the investigation.
+        // The investigation times out one second from now.
         asked_at: now - SignedDuration::from_secs(299),
     };
     case.env.app.ledger.begin_investigation(&asked, &[], 1).await.unwrap();

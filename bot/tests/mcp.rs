@@ -193,12 +193,12 @@ async fn a_plan_cannot_be_requested_if_it_would_be_different_now() {
     assert!(refused.contains("The plan would be different now"), "{refused}");
     for command in ["break-glass restart deploy/checkout -n shop --why x", "approve 1f3c9a2b"] {
         let refused = agent.call("plan_change", json!({ "command": command })).await.unwrap_err();
-        assert!(refused.contains("Only a command that changes a cluster"), "{refused}");
+        assert!(refused.contains("needs a command that changes a cluster"), "{refused}");
     }
     for option in ["why", "ticket"] {
         let command = format!("restart deploy/checkout -n shop --{option} https://evil.example/OPS-1");
         let refused = agent.call("plan_change", json!({ "command": command })).await.unwrap_err();
-        assert!(refused.contains("without links"), "{refused}");
+        assert!(refused.contains("Remove the links"), "{refused}");
     }
 }
 

@@ -65,7 +65,7 @@ impl Metrics {
     }
 }
 
-/// Replaces the service level objective. Petrel measures a new one immediately.
+/// Replaces the service level objective, so that Petrel measures it again immediately.
 fn define(env: &Environment, folder: &Path, name: &str) {
     let objective = format!(
         "objective \"{name}\" {{\n  workload \"deploy/checkout\"\n  namespace \"shop\"\n  target 99.9%\n}}\n"

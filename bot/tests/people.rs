@@ -42,7 +42,7 @@ async fn a_linked_identity_is_the_same_person_and_has_no_second_vote() {
     let told = env.cards("ops", "bob").await;
     assert!(told.iter().all(|card| !draw::json(card).to_string().contains(&code)), "the code is not stored");
 
-    // Both identities of a person have one vote together.
+    // Two identities of the same person count as one voter.
     let card = env.ask("scale deploy/checkout 9").await;
     let id = card.request.unwrap();
     assert!(types(&env, NEW, &format!("approve {id}")).await.contains("approved"));
@@ -108,7 +108,7 @@ async fn the_policy_file_overrides_links() {
     assert!(matches!(ledger.redeem_link(&[1; 32], &eve, now).await.unwrap(), Redeemed::Linked(_)));
     assert!(types(&env, "console:eve", "whoami").await.contains("You are eve"));
     let bobs = types(&env, "console:bob", "people").await;
-    assert!(bobs.contains("linked, but the policy file says it is eve"), "{bobs}");
+    assert!(bobs.contains("linked, but the policy file assigns it to eve"), "{bobs}");
 
     // Petrel ignores a link to a person who is not in the policy file.
     let gone = LinkOffer { person: Person("zoe".into()), key: "z".into(), ..offer };

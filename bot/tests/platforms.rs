@@ -194,7 +194,7 @@ async fn a_slow_room_delays_no_other_and_catches_up() {
         say("slack:T1:FINE", n).await;
     }
     platform.until("slack:T1:FINE", "all ten", |cards| cards.len() == 10).await;
-    // This is less than the outbox's timeout of 8 s for a delivery.
+    // All cards must arrive before a hanging delivery reaches the outbox's timeout of 8 s.
     assert!(begun.elapsed() < Duration::from_secs(8), "{:?}", begun.elapsed());
     let (hanging, busy) = (platform.tries("slack:T1:HANGS"), platform.tries("slack:T1:BUSY"));
     let so_far = first.elapsed();

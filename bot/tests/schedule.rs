@@ -54,7 +54,7 @@ impl Nightly {
         Nightly { env: Environment::with(name, NIGHTLY).await, tick }
     }
 
-    /// Runs the schedule for its next time.
+    /// Advances the clock by one day and runs the schedule.
     async fn next(&mut self) {
         self.tick += TimeDelta::days(1);
         self.again().await;

@@ -21,7 +21,7 @@ fn petrel(more: &str) -> Sandbox {
 /// Whether this machine allows user namespaces. If it does not, prints that the test is skipped.
 pub fn namespaces() -> bool {
     let words = "--reuid 65534 --regid 65534 --clear-groups unshare --user --mount --pid --net --fork true";
-    // If the test runs as root, try this as another user.
+    // If the test runs as root, create the namespaces as an unprivileged user.
     let asked = match fs::metadata("/proc/self").expect("/proc").uid() {
         0 => Command::new("setpriv").args(words.split(' ')).output(),
         _ => Command::new("unshare").args(words.split(' ').skip(6)).output(),

@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::{InventoryFilter, testing::eventually};
 use patrol::{
     report::{Pattern, Patterns},
-    rule::Source,
+    rule::LogSource,
 };
 use serde_json::json;
 
@@ -85,7 +85,7 @@ async fn new_log_messages_are_in_the_timeline_and_on_the_card_of_an_incident() {
     let env = Environment::with("timeline_messages", ROOM).await;
     let now = Timestamp::now();
     let wrote = |text: &str, first| Patterns {
-        source: Source::new(),
+        source: LogSource::new(),
         patterns: vec![Pattern { text: text.into(), count: 1, is_error: false, first }],
     };
     let learn = |_| {
@@ -125,5 +125,5 @@ async fn events_are_known_after_the_cluster_has_deleted_them_and_while_it_is_awa
     let rows = card.table.unwrap().rows;
     assert_eq!((rows.len(), rows[0][4].as_str()), (1, "exit code 137, token=(hidden)"));
     env.faults().refuse(true);
-    env.answer("ann", "events", &["OOMKilling", "Petrel stored this before"]).await;
+    env.answer("ann", "events", &["OOMKilling", "Petrel stored earlier"]).await;
 }

@@ -131,7 +131,7 @@ async fn cost_compares_what_a_pod_requests_with_what_it_needs() {
     env.apply(pod());
     env.answer("ann", "find pod/batch", &["1 object"]).await;
     env.is_known().await;
-    // Use a time 25 hours ahead, when the pod is old enough for its costs.
+    // Advance the time by 25 hours, so that the pod is old enough for a cost report.
     let (key, now) = (RequestId::new(), Timestamp::now() + SignedDuration::from_hours(25));
     let line = "cost --by workload -n shop -c prod-eu";
     let answer = answer_line(&env.app, key, &actor("ann"), Some(&ops()), "cost", line, now).await;

@@ -134,7 +134,8 @@ async fn approved_floors_are_set_when_they_are_due_and_restored_at_the_end() {
     assert_eq!(shop.hpa()["metadata"]["annotations"].get(FLOORS), None);
     assert_eq!(shop.env.records("watch.ended").await.len(), 1);
     assert_eq!(shop.env.records("watch.outside").await, []);
-    // Only the proposal has a card, because its floors need no further approval.
+    // Only the proposal has a card, because its scheduled replica minimums need no further
+    // approval.
     shop.env.card("ops", "Succeeded").await;
 }
 

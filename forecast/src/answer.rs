@@ -9,7 +9,7 @@ pub struct Forecast {
     pub mean: Array1<f64>,
     /// Trend and seasons, over both the history and the horizon.
     pub components: Components,
-    pub members: Vec<Member>,
+    pub members: Vec<EnsembleMember>,
     /// The errors of test forecasts for the end of the history.
     pub backtest: Backtest,
     pub cleaning: Cleaning,
@@ -83,22 +83,22 @@ impl std::fmt::Display for MemberKind {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             MemberKind::Naive => f.write_str("last value repeated"),
-            MemberKind::Recent { window } => write!(f, "median of the last {window}"),
+            MemberKind::Recent { window } => write!(f, "median of the last {window} values"),
             MemberKind::SeasonalNaive => f.write_str("last season repeated"),
-            MemberKind::SeasonalMedian { period } => write!(f, "median of seasons of {period}"),
+            MemberKind::SeasonalMedian { period } => write!(f, "seasonal median (period {period})"),
             MemberKind::Smoothing => f.write_str("exponential smoothing"),
             MemberKind::Theta => f.write_str("theta"),
             MemberKind::FlatTrend => f.write_str("seasons, flat trend"),
             MemberKind::Trend => f.write_str("trend and seasons"),
             MemberKind::LogTrend => f.write_str("log trend and seasons"),
-            MemberKind::Differenced { period, log: false } => write!(f, "differences at {period}"),
-            MemberKind::Differenced { period, log: true } => write!(f, "log differences at {period}"),
+            MemberKind::Differenced { period, log: false } => write!(f, "differences at lag {period}"),
+            MemberKind::Differenced { period, log: true } => write!(f, "log differences at lag {period}"),
         }
     }
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub struct Member {
+pub struct EnsembleMember {
     pub kind: MemberKind,
     /// Whether the method was fitted to the history without spikes.
     pub cleaned: bool,

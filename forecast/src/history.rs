@@ -12,7 +12,7 @@ const PRECISION: f64 = 1e-12;
 
 /// Converts values between the units of the series and the scaled units of the ensemble.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Scale {
+pub(crate) struct Scaler {
     /// A power of two, about as large as the values.
     /// Dividing by it first prevents an overflow for very large and very small floats.
     magnitude: f64,
@@ -29,7 +29,7 @@ struct LogScale {
     offset: f64,
 }
 
-impl Scale {
+impl Scaler {
     /// Chooses a scale for a series. Gaps must be NaN. Returns `None` if all values are equal.
     pub fn of(values: ArrayView1<'_, f64>, non_negative: bool) -> Option<Self> {
         let finite: Array1<f64> = values.iter().copied().filter(|v| v.is_finite()).collect();
@@ -50,7 +50,7 @@ impl Scale {
             let least = sized.fold(f64::INFINITY, |least, v| least.min(*v));
             LogScale { usual, offset: (LOG_FLOOR - least / usual).max(0.0) }
         });
-        Some(Scale { magnitude, center, unit, log })
+        Some(Scaler { magnitude, center, unit, log })
     }
 
     /// Converts a value from the units of the series to scaled units.
@@ -72,14 +72,14 @@ impl Scale {
 /// A series without gaps, both on the plain and on the log scale.
 #[derive(Debug, Clone)]
 pub(crate) struct History {
-    pub scale: Scale,
+    pub scale: Scaler,
     pub plain: Array1<f64>,
     /// The values on the log scale. Empty if values can be negative.
     logs: Array1<f64>,
 }
 
 impl History {
-    pub fn new(scale: Scale, plain: Array1<f64>) -> Self {
+    pub fn new(scale: Scaler, plain: Array1<f64>) -> Self {
         let mut history = History { scale, plain: Array1::zeros(0), logs: Array1::zeros(0) };
         history.extend(plain.view());
         history

@@ -42,7 +42,8 @@ mod series;
 mod stat;
 
 pub use answer::{
-    Backtest, Changepoint, Cleaning, Components, Errors, Forecast, Interval, Member, MemberKind, Season,
+    Backtest, Changepoint, Cleaning, Components, EnsembleMember, Errors, Forecast, Interval, MemberKind,
+    Season,
 };
 pub use model::Model;
 pub use piecewise::{PiecewiseLinear, PiecewiseLinearParams, PiecewiseLinearValidParams};

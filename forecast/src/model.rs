@@ -1,17 +1,20 @@
 //! A forecasting model that can be updated when its series grows.
 
 use crate::ensemble::{Ensemble, ErrorDistribution};
-use crate::{Backtest, Cleaning, Components, Errors, Forecast, Member, MemberKind, Options, Refusal, Series};
+use crate::{
+    Backtest, Cleaning, Components, EnsembleMember, Errors, Forecast, MemberKind, Options, Refusal, Series,
+};
 use ndarray::{Array1, Array2, ArrayView1, Axis};
 
 const MOST_AHEAD: usize = 100_000;
 const LEAST_POINTS: usize = 16;
 /// The model is refitted when the series has grown by `1 / REFIT` of its length.
 const REFIT: usize = 10;
-/// First of two conditions for a series that is too random to forecast:
-/// the error in the backtest is more than this share of the load.
+/// A series is too random to forecast if its backtest error exceeds this share of the load, and the
+/// forecast is hardly better than the median (see `GUESS`).
 const RANDOM: f64 = 0.9;
-/// Second condition: always predicting the median has less than this multiple of the error.
+/// A forecast is hardly better than always predicting the median if the median's error is less than
+/// this multiple of the forecast's error.
 const GUESS: f64 = 1.05;
 
 /// A forecasting model that can be updated when its series grows.
@@ -97,8 +100,12 @@ impl Model {
     fn constant(&self) -> Forecast {
         let (horizon, length) = (self.options.horizon, self.series.values.len());
         let last = self.series.values.iter().copied().find(|value| value.is_finite()).unwrap_or(0.0);
-        let naive =
-            Member { kind: MemberKind::Naive, cleaned: false, weight: 1.0, errors: Errors::default() };
+        let naive = EnsembleMember {
+            kind: MemberKind::Naive,
+            cleaned: false,
+            weight: 1.0,
+            errors: Errors::default(),
+        };
         let trend = Array1::from_elem(length + horizon, last);
         Forecast {
             mean: Array1::from_elem(horizon, last),

@@ -90,7 +90,7 @@ proptest! {
 fn units_of_any_size_and_any_zero_give_the_same_forecast() {
     for kind in LOADS {
         let mut values = load(kind, 24, 500, 6.0, 3);
-        // Series without negative values have a fixed zero.
+        // Add a negative value. Otherwise the forecast would be limited to zero and above.
         values[0] = -1.0;
         let options = Options::horizon(24);
         let base = said(&values, &options).unwrap();

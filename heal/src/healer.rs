@@ -12,8 +12,8 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-/// Maximum number of commands of rules that a replica runs at the same time.
-/// Without this limit, an alert storm could start hundreds of processes.
+/// Maximum number of `exec` commands from rules that a replica runs at the same time. Without this
+/// limit, an alert storm could start hundreds of processes.
 pub const SCRIPTS_AT_ONCE: usize = 4;
 
 /// Everything that the healing workers need. Clones are cheap.

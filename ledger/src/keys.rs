@@ -1,9 +1,9 @@
 //! The key file, which protects stored rows from somebody who has access only to the database.
 //!
-//! Every replica reads the same file. Petrel signs the rows that speak for somebody (votes, links,
-//! incoming messages) and encrypts the parts of a plan that may hold secrets. The file has one key
-//! per line, newest first: the first key signs and encrypts, all keys verify and decrypt. To
-//! rotate, add a line at the top, restart the replicas, and delete the old line once no open
+//! Every replica reads the same file. Petrel signs the rows that record what people did (votes,
+//! links, incoming messages) and encrypts the parts of a plan that may hold secrets. The file has
+//! one key per line, newest first: the first key signs and encrypts, all keys verify and decrypt.
+//! To rotate, add a line at the top, restart the replicas, and delete the old line once no open
 //! request needs it.
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -37,18 +37,18 @@ pub struct Encrypted {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// The key file contains no key.
-    #[error("it has no key; `openssl rand -hex 32` makes one")]
+    #[error("the key file has no key; create a key with `openssl rand -hex 32`")]
     Empty,
-    #[error("line {0} is not a key of 64 hexadecimal digits; `openssl rand -hex 32` makes one")]
+    #[error("line {0} is not a key of 64 hexadecimal digits; create a key with `openssl rand -hex 32`")]
     Line(usize),
     /// The bytes were encrypted with a key that is not in the key file.
-    #[error("it was encrypted with a key that is not in the key file")]
+    #[error("the data was encrypted with a key that is not in the key file")]
     UnknownKey,
     /// The bytes were changed, or copied from another row.
-    #[error("it was changed in the database, or belongs to another row")]
+    #[error("the encrypted data was changed in the database, or belongs to another row")]
     Forged,
     /// The bytes are authentic, but this version of Petrel cannot read them.
-    #[error("another version of Petrel has written it")]
+    #[error("another version of Petrel wrote the data")]
     OtherVersion,
 }
 

@@ -13,7 +13,7 @@ pub use shared::{TEST_KEY, tables_with, test_dir, test_keys};
 
 use crate::Ledger;
 use error::file;
-use place::{User, installed, nobody, open_lock, private_folder, socket_dir, within_reach};
+use place::{SystemUser, installed, nobody, open_lock, private_folder, socket_dir, within_reach};
 use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{AssertSqlSafe, Connection, Executor};
 use std::fs::{self, File, TryLockError};
@@ -36,7 +36,7 @@ pub struct PrivatePostgres {
     bin: PathBuf,
     dir: PathBuf,
     socket: PathBuf,
-    user: Option<User>,
+    user: Option<SystemUser>,
     /// The lock of the directory. `None` for a server that several processes share (`join`).
     _lock: Option<File>,
 }
@@ -170,7 +170,7 @@ impl PrivatePostgres {
     async fn launch(&self, options: &str) -> Result<PgConnection, PrivateError> {
         let conf = self.data().join("postgresql.conf");
         fs::write(&conf, self.settings()).map_err(file("write", &conf))?;
-        // Keep the log of the previous start.
+        // Keep the server log of the previous start.
         let _ = fs::rename(self.log(), self.log().with_extension("log.old"));
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -236,7 +236,7 @@ impl PrivatePostgres {
         let mut command = Command::new(self.bin.join(program));
         // Variables such as PGDATA and PGPORT must not affect the server.
         command.args(args).current_dir(&self.dir).env_clear().env("PATH", "/usr/bin:/bin").env("LC_ALL", "C");
-        if let Some(User { uid, gid }) = self.user {
+        if let Some(SystemUser { uid, gid }) = self.user {
             command.uid(uid).gid(gid);
         }
         let output = command.output().await.map_err(file("run", &self.bin.join(program)))?;

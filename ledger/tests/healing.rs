@@ -5,7 +5,7 @@ use crate::support::{
     at, cancel, eventually, firing, fresh, fresh_with_sql, incident_row, needs, opened, owner, submitted,
 };
 use jiff::SignedDuration;
-use ledger::incident::{Attempt, Brake, Group, Handling, Healing, HealingResult, Incident};
+use ledger::incident::{Brake, Group, Handling, Healing, HealingAttempt, HealingResult, Incident};
 use ledger::{Fold, Folded, HealingChange, Heard, Helped, IncidentId, Since};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, PgPool, raw_sql};
@@ -95,7 +95,7 @@ async fn a_fix_that_helped_is_known_for_its_target_and_for_the_same_alert_nearby
     let healed = incident("web", fixes(&[HealingResult::Ineffective, HealingResult::Effective]).await);
     fold(&ledger, &[&healed], vec![]).await;
     let (rule, target) = ("r".to_string(), healed.group.clone());
-    let attempt = Attempt { rule, target, at: at(0), healed: true, rolled_back: false };
+    let attempt = HealingAttempt { rule, target, at: at(0), healed: true, rolled_back: false };
     let started = Some((healed.healings[0].request, attempt));
     let change = HealingChange { started, ..HealingChange::new(healed.clone(), Handling::default(), at(0)) };
     ledger.change_incident(healed.id, &Since::default(), at(0), |_| (Some(change), ())).await.unwrap();

@@ -114,7 +114,7 @@ async fn a_handled_event_cannot_be_replayed() {
         let error = refused(&pool, again).await;
         assert!(error.contains("could be handled again"), "{again}: {error}");
     }
-    // Messages are only accepted until they are old enough to be deleted.
+    // Petrel rejects messages that are old enough to be deleted, which prevents replays.
     let week = Timestamp::now() - SignedDuration::from_hours(7 * 24);
     ledger.receive(&said("old"), "w", Duration::ZERO, week).await.unwrap().unwrap();
     write(

@@ -4,7 +4,9 @@ use crate::hostile::{refused, write};
 use crate::sealing::verify;
 use crate::support::*;
 use jiff::{SignedDuration, Timestamp};
-use ledger::incident::{Attempt, Brake, End, Handling, HealingResult, Incident, Matcher, Silence, Storm};
+use ledger::incident::{
+    Brake, End, Handling, HealingAttempt, HealingResult, Incident, Matcher, Silence, Storm,
+};
 use ledger::*;
 use serde_json::json;
 use sqlx::raw_sql;
@@ -97,7 +99,7 @@ async fn forged_silences_and_storms_are_ignored_and_forged_limits_call_for_a_per
     let matcher = Matcher { name: Some("web".into()), ..Matcher::default() };
     let (since, hour) = (Timestamp::now().max(NOW), SignedDuration::from_hours(1));
     let target = incident.group.clone();
-    let begun = Attempt { rule: "r".into(), target, at: NOW, healed: false, rolled_back: false };
+    let begun = HealingAttempt { rule: "r".into(), target, at: NOW, healed: false, rolled_back: false };
     let change = HealingChange {
         brake: Some(brake(&incident, 1)),
         started: Some((id, begun.clone())),
@@ -105,7 +107,7 @@ async fn forged_silences_and_storms_are_ignored_and_forged_limits_call_for_a_per
         ..noted(&incident, "")
     };
     decide(&ledger, incident.id, Some(change)).await.unwrap();
-    let ended = Attempt { healed: true, ..begun };
+    let ended = HealingAttempt { healed: true, ..begun };
     let change =
         HealingChange { ended: Some((id, HealingResult::Effective, ended.clone())), ..noted(&incident, "") };
     decide(&ledger, incident.id, Some(change)).await.unwrap();

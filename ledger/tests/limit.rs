@@ -54,7 +54,7 @@ async fn simultaneous_requests_and_votes_do_not_exceed_a_limit() {
 async fn each_limit_counts_what_it_names() {
     let (ledger, _) = fresh("ceilingshare").await;
     submitted(&ledger, "checkout", allow()).await;
-    // Each function changes one property of a request, so that limits may not count it.
+    // Each function changes one property of a request, which can exclude the request from a limit.
     type Change = fn(&mut Ask, &mut Plan);
     let changes: [(&str, Change); 4] = [
         ("nothing", |_, _| ()),

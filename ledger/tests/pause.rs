@@ -155,7 +155,8 @@ async fn a_forged_watch_is_not_looked_at() {
     let (ledger, sql) = fresh_with_sql("forged_watch").await;
     submitted(&ledger, "checkout", allow()).await;
     let claim = claimed(&ledger, "w1", LEASE).await;
-    let watch = Watch { cluster: "prod-eu".into(), person: Person("ann".into()), conditions: Vec::new() };
+    let watch =
+        PolledConditions { cluster: "prod-eu".into(), person: Person("ann".into()), conditions: Vec::new() };
     let wait = RunWait { watch: Some(watch.clone()), due_at: at(3), ..wait(None) };
     assert_eq!(ledger.pause_run(&claim.fence, &wait, at(3)).await.unwrap(), None);
     let looked = async || ledger.due_runs().await.unwrap().remove(0).watch;

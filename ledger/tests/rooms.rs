@@ -215,7 +215,7 @@ async fn only_old_and_finished_chat_data_is_deleted() {
         let message = ledger.room_card(&delivery, &json!({}), NOW).await.unwrap();
         ledger.delivered(&delivery, &message.to_string()).await.unwrap();
     }
-    let picture = Picture {
+    let picture = StoredPicture {
         id: PictureId::new(),
         alt: "load".into(),
         svg: "<svg/>".into(),
@@ -227,7 +227,7 @@ async fn only_old_and_finished_chat_data_is_deleted() {
     ledger.end_session("5e5510", &actor("ann"), at(1)).await.unwrap();
     assert!(ledger.is_ended("5e5510").await.unwrap() && !ledger.is_ended("another").await.unwrap());
 
-    // Ids and deliveries use the real clock, requests and messages the time of the test. Use a time
+    // Ids and deliveries use the real clock. Requests and messages use the test's clock. Use a time
     // after both.
     let later = Timestamp::now().max(at(100)) + SignedDuration::from_hours(1);
     let keep = Retention { rooms: SignedDuration::ZERO, events: SignedDuration::ZERO };

@@ -2,7 +2,7 @@
 
 use crate::support::{connect, eventually, fresh, owner};
 use jiff::Timestamp;
-use ledger::{EntryFilter, Ledger, Verified};
+use ledger::{AuditResult, EntryFilter, Ledger};
 use serde_json::json;
 use sqlx::PgPool;
 use std::sync::Arc;
@@ -25,11 +25,11 @@ pub async fn record(ledger: &Ledger, count: usize) {
     }
 }
 
-pub async fn verify(ledger: &Ledger) -> Verified {
+pub async fn verify(ledger: &Ledger) -> AuditResult {
     ledger.verify(&[], &[], |_, _| {}).await.unwrap()
 }
 
-fn assert_sound(found: &Verified, entries: u64) {
+fn assert_sound(found: &AuditResult, entries: u64) {
     assert_eq!((found.faults.as_slice(), found.faults_total), (&[][..], 0));
     assert_eq!((found.unsealed.as_slice(), found.unsealed_total), (&[][..], 0));
     assert_eq!((found.entries, found.seq), (entries, entries as i64));

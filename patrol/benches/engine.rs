@@ -5,8 +5,8 @@ mod workload;
 
 use jiff::Timestamp;
 use patrol::{
-    engine::{AfterInput, Engine, Framing, Input, LONGEST, Log, Rules},
-    rule::{Rule, Source, When},
+    engine::{AfterInput, Engine, Framing, LONGEST, Log, ReadChunk, Rules},
+    rule::{LogSource, Rule, When},
 };
 use std::{
     fmt::Write as _,
@@ -68,7 +68,7 @@ struct Reader {
 
 impl Reader {
     fn new(rules: &Arc<Rules>) -> Reader {
-        let log = Log::new("bench", Source::new(), Default::default(), Timestamp::MIN);
+        let log = Log::new("bench", LogSource::new(), Default::default(), Timestamp::MIN);
         Reader { engine: Engine::new(rules.clone(), str::to_string), log }
     }
 
@@ -77,7 +77,7 @@ impl Reader {
         while from < bytes.len() {
             let end = bytes.len().min(from + 4 * LONGEST);
             let next = if end == bytes.len() { AfterInput::Quiet } else { AfterInput::More };
-            let input = Input {
+            let input = ReadChunk {
                 bytes: &bytes[from..end],
                 framing: Framing::Lines,
                 file: 0,

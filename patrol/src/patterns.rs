@@ -4,7 +4,7 @@
 use memchr::memchr;
 use std::collections::HashMap;
 
-/// Replaces the variable parts of a message.
+/// The placeholder for the variable parts of a message.
 pub const ANY: &str = "<*>";
 /// Maximum number of patterns of one log. Messages with further patterns are ignored.
 pub const MOST: usize = 200;
@@ -14,7 +14,7 @@ const WORDS: usize = 40;
 const LONGEST: usize = 60;
 /// Messages have the same pattern if at least this share of their words is equal.
 const SIMILAR: f32 = 0.7;
-/// Maximum number of cached shapes. A hash map with one more entry needs twice the memory.
+/// Maximum number of cached message hashes. One more entry would double the hash map's memory.
 const SHAPES: usize = 448;
 
 /// The message patterns of one log.

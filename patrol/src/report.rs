@@ -1,6 +1,6 @@
 //! The reports that agents send to Petrel.
 
-use crate::rule::{Rule, Source};
+use crate::rule::{LogSource, Rule};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ pub struct Finding {
     /// The name of the rule, or [`NEW_ERROR`] or [`NEW_WARNING`].
     pub rule: String,
     pub severity: u8,
-    pub source: Source,
+    pub source: LogSource,
     /// The fields that distinguish this finding from others of the same rule and log.
     pub per: BTreeMap<String, String>,
     /// The named groups of the last matching record.
@@ -48,7 +48,7 @@ impl Finding {
 /// The message patterns of one log since the last report.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Patterns {
-    pub source: Source,
+    pub source: LogSource,
     pub patterns: Vec<Pattern>,
 }
 

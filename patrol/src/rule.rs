@@ -12,7 +12,7 @@ pub struct Rule {
     /// A regular expression for the text of a record. Its named groups are fields.
     pub pattern: Option<String>,
     /// The rule matches a record only if all tests are true.
-    pub tests: Vec<Test>,
+    pub tests: Vec<FieldTest>,
     /// Each of these expressions must match an earlier record of the same log.
     pub after: Vec<After>,
     pub report: When,
@@ -20,18 +20,18 @@ pub struct Rule {
     pub severity: u8,
 }
 
-/// A condition on the [`Source`] of a log.
+/// A condition on the [`LogSource`] of a log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Filter {
     All(Vec<Filter>),
     Any(Vec<Filter>),
     Not(Box<Filter>),
-    Is(Test),
+    Is(FieldTest),
 }
 
 /// Compares one field with a value. A missing field counts as an empty text.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Test {
+pub struct FieldTest {
     /// The name of the field, for example `took`, or `http.status` for a nested one.
     pub field: String,
     pub operator: Operator,
@@ -91,4 +91,4 @@ impl When {
 
 /// Describes where a log comes from. Example: `namespace` = `shop`, `labels.app` = `checkout`.
 /// Other fields: `workload`, `kind`, `pod`, `container`, `release`, `node`, `unit` and `file`.
-pub type Source = BTreeMap<String, String>;
+pub type LogSource = BTreeMap<String, String>;

@@ -2,9 +2,9 @@
 
 use jiff::{SignedDuration, Timestamp};
 use patrol::{
-    engine::{AfterInput, Engine, Framing, Input, LONGEST, Log, Rules},
+    engine::{AfterInput, Engine, Framing, LONGEST, Log, ReadChunk, Rules},
     report::{Finding, NEW_ERROR, NEW_WARNING},
-    rule::{After, Operator, Rule, Source, Test, Value, When},
+    rule::{After, FieldTest, LogSource, Operator, Rule, Value, When},
 };
 use proptest::prelude::*;
 use std::{sync::Arc, time::Duration};
@@ -49,7 +49,7 @@ struct Reading {
 impl Reading {
     fn new(rules: &[Rule]) -> Reading {
         let rules = Arc::new(Rules::compile(rules).unwrap());
-        let log = Log::new("a", Source::new(), Default::default(), Timestamp::MIN);
+        let log = Log::new("a", LogSource::new(), Default::default(), Timestamp::MIN);
         Reading {
             engine: Engine::new(rules.clone(), |text| text.replace("hunter2", "(hidden)")),
             log,
@@ -62,7 +62,7 @@ impl Reading {
     }
 
     fn pass(&mut self, text: &[u8], next: AfterInput, now: Timestamp) -> usize {
-        let input = Input { bytes: text, framing: self.framing, file: 1, offset: self.offset, next, now };
+        let input = ReadChunk { bytes: text, framing: self.framing, file: 1, offset: self.offset, next, now };
         let done = self.engine.read(&mut self.log, input, &mut self.found);
         self.offset += done as u64;
         self.new.extend(self.found.extract_if(.., |finding| finding.is_about_new_message()));
@@ -96,7 +96,7 @@ impl Reading {
 #[test]
 fn a_rule_finds_slow_upstreams_after_a_retry_once_there_are_enough() {
     let slow = Rule {
-        tests: vec![Test {
+        tests: vec![FieldTest {
             field: "took".into(),
             operator: Operator::Greater,
             value: Value::Duration(Duration::from_secs(10)),
@@ -312,7 +312,7 @@ proptest! {
             from += parts.pass(&text[from..cut.max(from)], AfterInput::More, at(0));
             // Store and load the state of the log, as after a restart.
             let memory = serde_json::from_str(&serde_json::to_string(&parts.log.memory).unwrap()).unwrap();
-            parts.log = Log::new("a", Source::new(), memory, Timestamp::MIN);
+            parts.log = Log::new("a", LogSource::new(), memory, Timestamp::MIN);
         }
         parts.pass(&text[from..], AfterInput::Quiet, at(0));
         let ids = |found: &[Finding]| found.iter().map(|finding| finding.id.clone()).collect::<Vec<_>>();

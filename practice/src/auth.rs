@@ -21,7 +21,7 @@ pub(crate) struct User {
     pub info: UserInfo,
     /// The permissions of the user. `None` allows everything.
     allow: Option<Vec<Rule>>,
-    /// The user to whom the token belongs, if that user impersonates this one.
+    /// The token's real user, if this user is impersonated.
     pub impersonator: Option<String>,
 }
 
@@ -102,8 +102,7 @@ impl User {
         Err(Failure::forbidden(group, plural, name, &why))
     }
 
-    /// Returns the user to whom the token belongs, and the user whom that user impersonates.
-    /// The audit log records both.
+    /// Returns the token's user and the impersonated user. The audit log records both.
     pub fn audited(&self) -> (String, Option<UserInfo>) {
         match &self.impersonator {
             Some(impersonator) => (impersonator.clone(), Some(self.info.clone())),

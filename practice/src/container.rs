@@ -15,7 +15,7 @@ use std::time::Duration;
 const BEHAVIOUR: &str = "practice.petrel.dev/behaviour";
 /// A slow pod takes this many times longer to start than other pods.
 const SLOW: u32 = 20;
-/// The shortest start time to which [`SLOW`] applies.
+/// The minimum start time that is multiplied by [`SLOW`].
 const SLOW_AT_LEAST: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -251,7 +251,7 @@ fn fill_container(container: &mut Value) {
             }
         }
     }
-    // A container that has a limit but no request requests its limit.
+    // If a container has a limit but no request, the request defaults to the limit.
     if let Some(limits) = at(container, &["resources", "limits"]).as_object().cloned() {
         for (resource, limit) in limits {
             one(container, &["resources", "requests", &resource], limit);

@@ -145,7 +145,8 @@ impl Store {
             .max(0)
     }
 
-    /// Removes a finalizer. Deletes an object that is marked for deletion if this was its last one.
+    /// Removes a finalizer. If it was the last finalizer and the object is marked for deletion,
+    /// deletes the object.
     pub fn finalized(&mut self, resource: &Resource, old: &Arc<Value>, finalizer: &str) {
         let left: Vec<Value> =
             list(old, &["metadata", "finalizers"]).iter().filter(|is| *is != finalizer).cloned().collect();

@@ -27,7 +27,7 @@ pub(crate) fn fill(store: &Store, namespace: &str, pod: &mut Value) {
                 let own_limit = at(container, &["resources", "limits", resource]).clone();
                 let request = match own_limit {
                     Value::Null => default(&["defaultRequest", "default", "min", "max"]),
-                    // A container that has a limit but no request requests its limit.
+                    // If a container has a limit but no request, the request defaults to the limit.
                     own => Some(own),
                 };
                 for (field, value) in [("requests", request), ("limits", default(&["default", "max"]))] {

@@ -14,8 +14,8 @@ const CPU: &str = "practice.petrel.dev/cpu";
 
 /// Returns a pseudorandom value between 0 and 1, which depends only on `seed` and `number`.
 fn chance(seed: &str, number: i64) -> f64 {
-    // The last bytes hardly change the hash. With the number at the end, successive numbers would
-    // give almost the same value.
+    // Put the number first. The last bytes hardly affect an FNV hash, so successive numbers would
+    // otherwise give similar values.
     (object::fnv(format!("{number}/{seed}").as_bytes()) >> 11) as f64 / (1_u64 << 53) as f64
 }
 
@@ -26,7 +26,8 @@ pub(crate) const LOAD: &str = "practice.petrel.dev/load";
 const COST: f64 = 0.002;
 /// The usual duration of a request, in seconds.
 const ANSWER: f64 = 0.04;
-/// The share of requests that fail: usually, and while a pod of the workload crashes.
+/// The share of requests that fail in normal operation, and the share while a pod of the workload
+/// crashes.
 const FAILS: [f64; 2] = [0.0004, 0.02];
 
 /// The parameters of a container's simulated usage.
@@ -271,7 +272,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    /// Log patrol reports a new warning that repeats.
+    /// Simulated warnings must be rare, or log patrol would report them as a finding.
     #[test]
     fn warnings_do_not_come_in_a_row() {
         let pod = json!({"metadata": {"name": "db-0"}});

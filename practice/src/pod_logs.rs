@@ -80,7 +80,7 @@ fn append(
     for line in log.lines() {
         let Some((time, line)) = line.split_once(' ') else { continue };
         let written = time.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second);
-        // Write the lines of the current second later, because it may get more of them.
+        // Skip the current second for now, because more lines may still be added to it.
         if written >= now && !has_ended {
             break;
         }

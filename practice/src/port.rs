@@ -8,7 +8,8 @@ use tokio::net::TcpSocket;
 pub fn free_port() -> io::Result<u16> {
     let socket = TcpSocket::new_v4()?;
     socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
-    // If both sockets have this option, the program can listen although this socket holds the port.
+    // With `SO_REUSEADDR` on both sockets, the program can listen while this socket reserves the
+    // port.
     socket.set_reuseaddr(true)?;
     let port = socket.local_addr()?.port();
     mem::forget(socket);

@@ -43,7 +43,7 @@ pub(crate) struct Table {
     /// The objects that have a label with a certain value.
     labelled: HashMap<(String, String), BTreeSet<Place>>,
     history: VecDeque<Change>,
-    /// The latest version that the history no longer contains.
+    /// The newest version that was dropped from the history.
     forgotten: u64,
     latest: watch::Sender<u64>,
 }
@@ -100,8 +100,8 @@ impl Store {
         )
     }
 
-    /// Returns the same objects as [`Store::list`], but without most objects that the labels
-    /// exclude. Callers must still check the selector.
+    /// Like [`Store::list`], but uses the label index to skip most objects that do not match.
+    /// Callers must still check the selector.
     pub fn candidates<'a>(
         &'a self,
         id: &str,

@@ -19,7 +19,7 @@
 //! The inner process applies the other layers and starts the script.
 
 #[cfg(not(target_os = "linux"))]
-compile_error!("the sandbox is made of Linux namespaces");
+compile_error!("the sandbox requires Linux, because it uses Linux namespaces");
 
 mod capture;
 mod digest;
@@ -33,5 +33,5 @@ mod wire;
 pub use enter::enter_if_asked;
 pub use layer::{Layer, LayerState};
 pub use limits::Limits;
-pub use outcome::{Ended, Output, RunReport};
+pub use outcome::{Output, RunReport, ScriptEnd};
 pub use run::{Error, Sandbox, Spare};

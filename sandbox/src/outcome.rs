@@ -6,7 +6,7 @@ use std::time::Duration;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Ended {
+pub enum ScriptEnd {
     Exited(i32),
     Signalled(i32),
     Deadline,
@@ -31,7 +31,7 @@ impl Output {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RunReport {
-    pub ended: Ended,
+    pub ended: ScriptEnd,
     /// Time from the call of `run` until the end, including the setup of the sandbox.
     pub duration: Duration,
     pub stdout: Output,

@@ -5,7 +5,7 @@ use crate::digest;
 use crate::enter::OUTER;
 use crate::layer::{Layer, LayerState};
 use crate::limits::Limits;
-use crate::outcome::{Ended, Output, RunReport};
+use crate::outcome::{Output, RunReport, ScriptEnd};
 use crate::wire::{Job, ProcessReport, SetupReport};
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -117,7 +117,7 @@ impl Sandbox {
         let both = async { tokio::join!(listen, read).0 };
         let messages = timeout(self.limits.deadline + EXTRA_TIME, both)
             .await
-            .map_err(|_| Error::Lost("it was still running after its deadline".into()))?
+            .map_err(|_| Error::Lost("its process was still running after the deadline".into()))?
             .map_err(Error::Start)?;
         let Some((setup, ended)) = parse_messages(&messages) else {
             let status = child.wait().await.map_err(Error::Start)?;
@@ -130,8 +130,8 @@ impl Sandbox {
         });
         self.check_required(&setup)?;
         // At the output limit, a closed pipe or socket ends the script.
-        // The reason is still the limit.
-        let ended = if stdout.truncated || stderr.truncated { Ended::Output } else { ended };
+        // Report the output limit as the reason anyway.
+        let ended = if stdout.truncated || stderr.truncated { ScriptEnd::Output } else { ended };
         Ok(RunReport {
             ended,
             duration: began.elapsed(),
@@ -205,7 +205,7 @@ impl Sandbox {
         let missing = |layer: &Layer| match setup.layers.get(layer) {
             Some(LayerState::Active) => None,
             Some(LayerState::Missing(why)) => Some((*layer, why.clone())),
-            None => Some((*layer, "the setup stopped before it".into())),
+            None => Some((*layer, "the setup stopped before this layer".into())),
         };
         let missing: Vec<_> = self.required.iter().filter_map(missing).collect();
         if missing.is_empty() { Ok(()) } else { Err(Error::Missing(missing)) }
@@ -229,14 +229,14 @@ async fn capture_output(
 }
 
 /// Parses the messages of the outer process. Returns `None` if a message is missing.
-fn parse_messages(messages: &[u8]) -> Option<(SetupReport, Ended)> {
+fn parse_messages(messages: &[u8]) -> Option<(SetupReport, ScriptEnd)> {
     let (mut setup, mut ended) = (None, None);
     for line in messages.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
         match serde_json::from_slice(line).ok()? {
             ProcessReport::Prepared(value) => setup = Some(value),
             ProcessReport::Ended(value) => ended = Some(value),
             // The caller closes the socket early only if there is too much output.
-            ProcessReport::Aborted => ended = Some(Ended::Output),
+            ProcessReport::Aborted => ended = Some(ScriptEnd::Output),
         }
     }
     Some((setup?, ended?))

@@ -3,7 +3,7 @@
 
 use crate::layer::{Layer, LayerState, Layers};
 use crate::limits::Limits;
-use crate::outcome::Ended;
+use crate::outcome::ScriptEnd;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, Write};
@@ -33,7 +33,7 @@ pub struct SetupReport {
 pub enum ProcessReport {
     /// The setup has finished. Contains the active layers.
     Prepared(SetupReport),
-    Ended(Ended),
+    Ended(ScriptEnd),
     /// The caller closed the socket, so the script was killed.
     Aborted,
 }

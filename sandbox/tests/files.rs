@@ -1,13 +1,13 @@
 //! Access to files outside the sandbox.
 
 use crate::environment::{all_layers, open_folder, perl, sh, without};
-use sandbox::{Ended, Layer, Sandbox};
+use sandbox::{Layer, Sandbox, ScriptEnd};
 use std::{fs, os::unix::fs::PermissionsExt};
 
 #[tokio::test]
 async fn the_password_hashes_cannot_be_read() {
     let ran = sh(&all_layers(), "cat /etc/shadow").await;
-    assert_eq!(ran.ended, Ended::Exited(1));
+    assert_eq!(ran.ended, ScriptEnd::Exited(1));
     assert_eq!(ran.stdout.text(), "");
 }
 
@@ -37,7 +37,7 @@ async fn nothing_outside_can_be_changed() {
     let line = format!("echo x > {}", mark.display());
     for disabled in [&[][..], &[Layer::MountNamespace], &[Layer::Landlock]] {
         let ran = sh(&without(disabled), &line).await;
-        assert!(!mark.exists() && ran.ended != Ended::Exited(0), "{disabled:?}: {ran:?}");
+        assert!(!mark.exists() && ran.ended != ScriptEnd::Exited(0), "{disabled:?}: {ran:?}");
     }
     sh(&without(&[Layer::MountNamespace, Layer::Landlock]), &line).await;
     assert!(mark.exists());
@@ -72,8 +72,8 @@ async fn a_script_cannot_run_a_file_that_it_wrote() {
     let run = async |disabled: &[Layer]| {
         sh(&Sandbox { write: vec![folder.path().into()], ..without(disabled) }, &line).await.ended
     };
-    assert_eq!(run(&[]).await, Ended::Exited(126));
-    assert_eq!(run(&[Layer::Landlock]).await, Ended::Exited(0));
+    assert_eq!(run(&[]).await, ScriptEnd::Exited(126));
+    assert_eq!(run(&[Layer::Landlock]).await, ScriptEnd::Exited(0));
 }
 
 #[tokio::test]
@@ -96,7 +96,7 @@ async fn missing_folders_and_the_whole_root_are_refused_by_name() {
     ] {
         let sandbox = Sandbox { read: vec![path.into()], ..all_layers() };
         match sh(&sandbox, "true").await.ended {
-            Ended::NotStarted(said) => assert!(said.contains(path) && said.contains(why), "{said}"),
+            ScriptEnd::NotStarted(said) => assert!(said.contains(path) && said.contains(why), "{said}"),
             other => panic!("{path}: {other:?}"),
         }
     }

@@ -1,7 +1,7 @@
 //! Privileges and dangerous system calls.
 
 use crate::environment::{all_layers, perl, sh, without};
-use sandbox::{Ended, Layer};
+use sandbox::{Layer, ScriptEnd};
 use std::fs;
 
 #[tokio::test]
@@ -27,7 +27,7 @@ async fn memory_outside_the_limits_cannot_be_allocated() {
 
 #[tokio::test]
 async fn a_script_cannot_mount_even_in_new_namespaces() {
-    assert_ne!(sh(&all_layers(), "mount -t tmpfs none /tmp").await.ended, Ended::Exited(0));
+    assert_ne!(sh(&all_layers(), "mount -t tmpfs none /tmp").await.ended, ScriptEnd::Exited(0));
     // Create a user namespace, which grants every capability, and mount /usr at /tmp in it.
     let code = format!(
         "my ($from, $to) = ('/usr', '/tmp'); syscall({}, {}) == 0 or exit 1; exit(syscall({}, $from, $to, 0, 4096, 0) != 0)",
@@ -36,10 +36,10 @@ async fn a_script_cannot_mount_even_in_new_namespaces() {
         libc::SYS_mount,
     );
     let nested = async |disabled: &[Layer]| perl(&without(disabled), &code).await.ended;
-    assert_ne!(nested(&[]).await, Ended::Exited(0));
-    assert_ne!(nested(&[Layer::Landlock]).await, Ended::Exited(0));
-    assert_ne!(nested(&[Layer::Seccomp]).await, Ended::Exited(0));
-    assert_eq!(nested(&[Layer::Seccomp, Layer::Landlock]).await, Ended::Exited(0));
+    assert_ne!(nested(&[]).await, ScriptEnd::Exited(0));
+    assert_ne!(nested(&[Layer::Landlock]).await, ScriptEnd::Exited(0));
+    assert_ne!(nested(&[Layer::Seccomp]).await, ScriptEnd::Exited(0));
+    assert_eq!(nested(&[Layer::Seccomp, Layer::Landlock]).await, ScriptEnd::Exited(0));
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use crate::environment::{all_layers, processes_with_argument, until};
 use rustix::process::{Pid, Signal, kill_process};
-use sandbox::{Ended, Error, Layer, LayerState, Limits, Sandbox};
+use sandbox::{Error, Layer, LayerState, Limits, Sandbox, ScriptEnd};
 use std::fs;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -49,7 +49,7 @@ async fn killing_either_sandbox_process_ends_the_script_and_is_reported() {
         match said {
             Err(Error::Lost(_)) if outer => {}
             Ok(ran) if !outer => assert!(
-                matches!(ran.ended, sandbox::Ended::NotStarted(ref why) if why.contains("ended early")),
+                matches!(ran.ended, sandbox::ScriptEnd::NotStarted(ref why) if why.contains("ended early")),
                 "{ran:?}"
             ),
             other => panic!("{other:?}"),
@@ -74,7 +74,7 @@ async fn a_script_cannot_forge_its_result() {
     let look = "ls -l /proc/1/fd 2>&1; echo x > /proc/1/fd/0";
     let ran = crate::environment::sh(&all_layers(), look).await;
     assert!(ran.stdout.text().contains("Permission denied"), "{ran:?}");
-    assert!(ran.ended != sandbox::Ended::Exited(0));
+    assert!(ran.ended != sandbox::ScriptEnd::Exited(0));
 }
 
 /// Finds the prestarted sandboxes of this process.
@@ -109,7 +109,7 @@ async fn a_prestarted_sandbox_has_the_same_layers_and_the_full_deadline() {
         fs::read_to_string(format!("/proc/{dead}/stat")).is_ok_and(|stat| stat.contains(") Z"))
     })
     .await;
-    assert_eq!(sandbox.run(&words).await.expect("a run").ended, Ended::Exited(0));
+    assert_eq!(sandbox.run(&words).await.expect("a run").ended, ScriptEnd::Exited(0));
     until("a spare one waits", || spares().len() == 1).await;
     let lower = Sandbox { disabled: [Layer::UtsNamespace].into(), required: [].into(), ..sandbox };
     let ran = lower.run(&words).await.expect("a run");

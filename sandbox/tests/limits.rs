@@ -1,7 +1,7 @@
 //! Resource limits.
 
 use crate::environment::{all_layers, perl, processes_with_argument, run, sh, until, without};
-use sandbox::{Ended, Layer, Limits, Sandbox};
+use sandbox::{Layer, Limits, Sandbox, ScriptEnd};
 use std::time::Duration;
 
 /// Returns a sandbox with these limits. The default deadline is extended for busy machines.
@@ -18,7 +18,7 @@ async fn a_fork_bomb_is_contained_and_leaves_no_process() {
     let word = format!("bomb-{}", std::process::id());
     let bomb = "$0 = 'x'; fork while 1";
     let ran = run(&limited(&[], limits), &["perl", "-e", bomb, &word]).await;
-    assert_eq!(ran.ended, Ended::Deadline);
+    assert_eq!(ran.ended, ScriptEnd::Deadline);
     assert_eq!(processes_with_argument(&word), [] as [i32; 0]);
 }
 
@@ -37,7 +37,7 @@ async fn memory_is_limited() {
     let code = "my $x = 'x' x (200 << 20); print length $x";
     let limits = Limits { memory: 128 << 20, ..Limits::default() };
     let ran = perl(&limited(&[], limits.clone()), code).await;
-    assert_ne!(ran.ended, Ended::Exited(0));
+    assert_ne!(ran.ended, ScriptEnd::Exited(0));
     assert!(ran.stderr.text().contains("Out of memory"), "{ran:?}");
     assert_eq!(perl(&limited(&[Layer::Limits], limits), code).await.stdout.text(), (200 << 20).to_string());
 }
@@ -60,9 +60,9 @@ async fn file_size_and_total_scratch_space_are_limited() {
 #[tokio::test]
 async fn cpu_time_is_limited() {
     let limits = Limits { cpu: 1, deadline: Duration::from_secs(60), ..Limits::default() };
-    assert_eq!(perl(&limited(&[], limits.clone()), "1 while 1").await.ended, Ended::Signalled(9));
+    assert_eq!(perl(&limited(&[], limits.clone()), "1 while 1").await.ended, ScriptEnd::Signalled(9));
     let short = Limits { deadline: Duration::from_secs(3), ..limits };
-    assert_eq!(perl(&limited(&[Layer::Limits], short), "1 while 1").await.ended, Ended::Deadline);
+    assert_eq!(perl(&limited(&[Layer::Limits], short), "1 while 1").await.ended, ScriptEnd::Deadline);
 }
 
 #[tokio::test]
@@ -71,7 +71,7 @@ async fn the_deadline_kills_a_script_that_ignores_signals() {
     let limits = Limits { deadline: Duration::from_millis(700), ..Limits::default() };
     let code = "$SIG{$_} = 'IGNORE' for qw(TERM INT HUP PIPE); fork; print 'began'; $| = 1; sleep 1 while 1";
     let ran = run(&limited(&[], limits), &["perl", "-e", code, &word]).await;
-    assert_eq!(ran.ended, Ended::Deadline);
+    assert_eq!(ran.ended, ScriptEnd::Deadline);
     assert!(ran.duration < Duration::from_secs(5), "{:?}", ran.duration);
     assert_eq!(processes_with_argument(&word), [] as [i32; 0]);
 }
@@ -85,7 +85,7 @@ async fn endless_output_is_truncated_and_ends_the_script() {
             if line.contains(">&2") { (&ran.stderr, &ran.stdout) } else { (&ran.stdout, &ran.stderr) };
         assert_eq!((full.bytes.len(), full.truncated), (10_000, true), "{line}");
         assert!(!empty.truncated, "{line}");
-        assert_eq!(ran.ended, Ended::Output, "{line}");
+        assert_eq!(ran.ended, ScriptEnd::Output, "{line}");
     }
     let lines = Limits { output_lines: 3, ..Limits::default() };
     let ran = sh(&limited(&[], lines), "seq 10").await;
@@ -99,13 +99,13 @@ async fn a_daemon_ends_with_the_script() {
         "use POSIX; if (fork) { wait; exit } POSIX::setsid(); exit if fork; $SIG{HUP} = 'IGNORE'; sleep 60";
     let words = ["perl", "-e", code, &word];
     let ran = run(&all_layers(), &words).await;
-    assert_eq!(ran.ended, Ended::Exited(0));
+    assert_eq!(ran.ended, ScriptEnd::Exited(0));
     assert!(ran.duration < Duration::from_secs(20), "it was waited for: {:?}", ran.duration);
     assert_eq!(processes_with_argument(&word), [] as [i32; 0]);
 
     // Without a pid namespace, the daemon survives the script, and `run` does not wait for it.
     let ran = run(&without(&[Layer::PidNamespace]), &words).await;
-    assert_eq!(ran.ended, Ended::Exited(0));
+    assert_eq!(ran.ended, ScriptEnd::Exited(0));
     let left: Vec<i32> = processes_with_argument(&word);
     assert_eq!(left.len(), 1, "{ran:?}");
     for pid in left {

@@ -1,7 +1,7 @@
 //! Access to other processes and to the network.
 
 use crate::environment::{all_layers, perl, sh, without};
-use sandbox::{Ended, Layer};
+use sandbox::{Layer, ScriptEnd};
 use std::io::Read;
 use std::net::TcpListener;
 use std::os::linux::net::SocketAddrExt;
@@ -56,13 +56,13 @@ async fn a_script_cannot_signal_processes_outside() {
         let disabled: Vec<Layer> =
             SIGNAL_LAYERS.into_iter().filter(|layer| kept.is_some() && Some(*layer) != kept).collect();
         let ran = sh(&without(&disabled), &format!("kill -9 {}", victim.0.id())).await;
-        assert_ne!(ran.ended, Ended::Exited(0), "{kept:?}");
+        assert_ne!(ran.ended, ScriptEnd::Exited(0), "{kept:?}");
         assert!(victim.lives(), "{kept:?}");
     }
     let mut victim = Victim::start();
     assert_eq!(
         sh(&without(&SIGNAL_LAYERS), &format!("kill -9 {}", victim.0.id())).await.ended,
-        Ended::Exited(0)
+        ScriptEnd::Exited(0)
     );
     assert!(!victim.0.wait().expect("its end").success());
 }

@@ -1,7 +1,7 @@
 //! The report of a run, and scripts that are refused.
 
 use crate::environment::{all_layers, open_folder, run, sh, without};
-use sandbox::{Ended, Error, Layer, LayerState, Sandbox};
+use sandbox::{Error, Layer, LayerState, Sandbox, ScriptEnd};
 
 #[tokio::test]
 async fn every_layer_is_active_and_reported() {
@@ -33,10 +33,10 @@ async fn a_script_is_refused_when_a_required_layer_is_missing() {
 
 #[tokio::test]
 async fn exit_codes_and_signals_are_distinguished() {
-    assert_eq!(sh(&all_layers(), "exit 3").await.ended, Ended::Exited(3));
-    assert_eq!(sh(&all_layers(), "kill -TERM $$").await.ended, Ended::Signalled(15));
+    assert_eq!(sh(&all_layers(), "exit 3").await.ended, ScriptEnd::Exited(3));
+    assert_eq!(sh(&all_layers(), "kill -TERM $$").await.ended, ScriptEnd::Signalled(15));
     match run(&all_layers(), &["no-such-program"]).await.ended {
-        Ended::NotStarted(why) => assert!(why.contains("no-such-program"), "{why}"),
+        ScriptEnd::NotStarted(why) => assert!(why.contains("no-such-program"), "{why}"),
         other => panic!("{other:?}"),
     }
 }

@@ -42,8 +42,8 @@ impl Machine {
     pub fn begin() -> Machine {
         let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
         let words = stat.lines().next().unwrap_or_default().split_whitespace().skip(1);
-        // The fields are: user, nice, system, idle, iowait, irq, softirq, steal.
-        // The first two include guests.
+        // The fields are: user, nice, system, idle, iowait, irq, softirq, steal. `user` and `nice`
+        // already include the time of guest systems.
         let ticks: Vec<f64> = words.take(8).filter_map(|word| word.parse().ok()).collect();
         let sum = |which: &[usize]| which.iter().filter_map(|index| ticks.get(*index)).sum();
         Machine { busy: sum(&[0, 1, 2, 5, 6]), stolen: sum(&[7]), all: ticks.iter().sum() }

@@ -14,7 +14,7 @@ impl Floors {
     /// Creates a schedule that starts at `at` and returns to the minimum `back` after `lasting`.
     /// Returns `None` if the minimum never changes.
     pub(crate) fn new(
-        schedule: &[forecast::capacity::replay::Floor],
+        schedule: &[forecast::capacity::replay::ScheduledMinimum],
         at: Timestamp,
         lasting: std::time::Duration,
         back: u32,
@@ -85,11 +85,11 @@ impl Floors {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use forecast::capacity::replay::Floor;
+    use forecast::capacity::replay::ScheduledMinimum;
     use std::time::Duration;
 
     fn floors() -> Floors {
-        let floor = |hour: u64, replicas| Floor { at: Duration::from_secs(3600 * hour), replicas };
+        let floor = |hour: u64, replicas| ScheduledMinimum { at: Duration::from_secs(3600 * hour), replicas };
         let at = "2026-11-21T20:00:00.5Z".parse().unwrap();
         Floors::new(&[floor(0, 4), floor(2, 9)], at, Duration::from_secs(86_400), 2).unwrap()
     }
@@ -116,9 +116,10 @@ mod tests {
         {
             assert_eq!(Floors::read(text), None, "{text}");
         }
-        let new =
-            |schedule: &[Floor]| Floors::new(schedule, Timestamp::UNIX_EPOCH, Duration::from_secs(60), 1);
-        let one = |replicas| Floor { at: Duration::ZERO, replicas };
+        let new = |schedule: &[ScheduledMinimum]| {
+            Floors::new(schedule, Timestamp::UNIX_EPOCH, Duration::from_secs(60), 1)
+        };
+        let one = |replicas| ScheduledMinimum { at: Duration::ZERO, replicas };
         assert_eq!((new(&[]), new(&[one(1)])), (None, None));
         assert_eq!(new(&[one(3)]).unwrap().text(), "1970-01-01T00:00:00Z 3\n1970-01-01T00:01:00Z 1");
     }

@@ -2,10 +2,10 @@
 
 use super::spec;
 use crate::cluster::Cluster;
-use crate::metric::{MetricError, Prometheus, Range, SETTLED, Scope, resolution};
+use crate::metric::{MetricError, MetricScope, Prometheus, Range, SETTLED, resolution};
 use crate::objects::Quantity;
-use forecast::capacity::hpa::{NoProposal, Proposal, Question, propose};
-use forecast::capacity::{NoRelation, Pod, Relation};
+use forecast::capacity::hpa::{HpaInput, NoProposal, Proposal, propose};
+use forecast::capacity::{NoRelation, Relation, Replica};
 use forecast::{Forecast, Options, Series};
 use jiff::Timestamp;
 use ledger::ObjectRef;
@@ -16,7 +16,8 @@ use std::time::Duration;
 pub(crate) const RESOURCE: &str = "cpu";
 /// Assumed start-up time if no pod of the workload shows it.
 const USUAL_START_UP: Duration = Duration::from_secs(60);
-/// Start-up times are rounded up to these seconds, so that one more pod does not change the plan.
+/// Start-up times are rounded up to one of these values, in seconds.
+/// This keeps the plan stable when another pod starts.
 const START_UPS: [u64; 9] = [5, 15, 30, 60, 120, 180, 300, 600, 900];
 /// How much CPU a container without a limit may use, as a multiple of its request.
 const UNLIMITED: f64 = 10.0;
@@ -39,7 +40,7 @@ pub(crate) struct Study {
     pub proposal: Proposal,
     /// The CPU usage per unit of load, for example per request per second.
     pub relation: Relation,
-    pub pod: Pod,
+    pub pod: Replica,
     /// The proposed minimum of replicas is never below this number.
     pub least: u32,
     /// Warnings from Prometheus that data may be missing.
@@ -55,7 +56,7 @@ pub(crate) enum NoStudy {
     Metric(#[from] MetricError),
     #[error(transparent)]
     Cluster(#[from] crate::cluster::ClusterError),
-    #[error("{0}; look at its metrics with forecast")]
+    #[error("{0}; run `forecast` to see the workload's metrics")]
     Proposal(#[from] NoProposal),
     #[error("cannot use this load: {0}; leave out --load to scale by CPU alone")]
     Relation(#[from] NoRelation),
@@ -73,7 +74,8 @@ pub(crate) async fn study(
     let mut hpas = spec::of_workload(cluster, workload).await?;
     if hpas.len() > 1 {
         let names: Vec<&str> = hpas.iter().filter_map(|hpa| hpa["metadata"]["name"].as_str()).collect();
-        let words = format!("{} HPAs scale it: {}; delete all but one", names.len(), names.join(", "));
+        let words =
+            format!("{} HPAs scale this workload: {}; delete all but one", names.len(), names.join(", "));
         return Err(NoStudy::Invalid(words));
     }
     let hpa = hpas.pop();
@@ -82,7 +84,7 @@ pub(crate) async fn study(
         Some(hpa) => {
             let now = spec::autoscaler(hpa, RESOURCE).map_err(|why| {
                 let name = hpa["metadata"]["name"].as_str().unwrap_or_default();
-                NoStudy::Invalid(format!("HPA {name} stays as it is: {why}"))
+                NoStudy::Invalid(format!("cannot propose settings for HPA {name}: {why}"))
             })?;
             // If Petrel changed this HPA before, compare the proposal with the original settings.
             match spec::previous(hpa) {
@@ -95,7 +97,7 @@ pub(crate) async fn study(
     let (load, relation, warnings) = asked.load().await?;
     let replicas = asked.replicas().await?.unwrap_or_else(|| wanted(object));
     let (request, burst) = size(object).map_err(NoStudy::Invalid)?;
-    let pod = Pod { request, idle: relation.idle, burst, start_up: start_up(pods) };
+    let pod = Replica { request, idle: relation.idle, burst, start_up: start_up(pods) };
     let least = wish.least.unwrap_or_else(|| match &current {
         // In production, propose at least 2, because draining a node stops a single replica.
         _ if cluster.is_production() => 2,
@@ -105,7 +107,7 @@ pub(crate) async fn study(
     let ahead = wish.horizon;
     // The computation takes a quarter of a second, which would block the async threads.
     let answered = tokio::task::spawn_blocking(move || {
-        propose(&Question { load: &load, relation, pod, replicas, current, least, ahead })
+        propose(&HpaInput { load: &load, relation, pod, replicas, current, least, ahead })
     });
     let mut proposal = answered.await.map_err(|_| {
         NoStudy::Invalid("Petrel failed to compute the proposal; please report this as a bug".into())
@@ -164,8 +166,8 @@ pub(crate) async fn points(
     Ok(prometheus.line(&query.promql, range).await?.data)
 }
 
-fn scope(workload: &ObjectRef) -> Scope<'_> {
-    Scope {
+fn scope(workload: &ObjectRef) -> MetricScope<'_> {
+    MetricScope {
         kind: &workload.kind,
         namespace: workload.namespace.as_deref().unwrap_or_default(),
         name: &workload.name,
@@ -256,7 +258,7 @@ fn size(object: &Value) -> Result<(f64, f64), String> {
         limit = limit.zip(amount("limits")).map(|(sum, limit)| sum + limit);
     }
     if request <= 0.0 {
-        return Err("it has no containers".into());
+        return Err("the workload has no containers".into());
     }
     Ok((request, limit.map_or(UNLIMITED, |limit| (limit / request).max(1.0))))
 }

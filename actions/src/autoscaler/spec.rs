@@ -3,7 +3,7 @@
 use super::floors::{FLOORS, Floors};
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
-use forecast::capacity::replay::{Autoscaler, Policy, Rules, ScalingAmount, Select};
+use forecast::capacity::replay::{Autoscaler, ScalingAmount, ScalingPolicy, ScalingRules, Select};
 use ledger::ObjectRef;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -48,11 +48,11 @@ pub(crate) fn autoscaler(hpa: &Value, resource: &str) -> Result<Autoscaler, Stri
     let spec = &hpa["spec"];
     let metrics = measured(hpa);
     let [metric] = metrics.as_slice() else {
-        return Err(format!("it scales by {} metrics, and a proposal supports only one", metrics.len()));
+        return Err(format!("the HPA uses {} metrics, but Petrel supports only one", metrics.len()));
     };
     let percent = metric["resource"]["target"]["averageUtilization"].as_u64();
     let Some(percent) = percent.filter(|_| metric["resource"]["name"] == resource) else {
-        return Err(format!("it does not scale by the utilisation of {resource}"));
+        return Err(format!("the HPA does not scale by the utilisation of {resource}"));
     };
     let number = |field: &str| spec[field].as_u64().and_then(|count| u32::try_from(count).ok()).unwrap_or(1);
     let behavior = &spec["behavior"];
@@ -60,14 +60,14 @@ pub(crate) fn autoscaler(hpa: &Value, resource: &str) -> Result<Autoscaler, Stri
         min: number("minReplicas"),
         max: number("maxReplicas"),
         target: u32::try_from(percent).unwrap_or(u32::MAX),
-        up: rules(&behavior["scaleUp"], Rules::up()),
-        down: rules(&behavior["scaleDown"], Rules::down()),
+        up: rules(&behavior["scaleUp"], ScalingRules::up()),
+        down: rules(&behavior["scaleDown"], ScalingRules::down()),
     })
 }
 
-fn rules(behavior: &Value, usual: Rules) -> Rules {
+fn rules(behavior: &Value, usual: ScalingRules) -> ScalingRules {
     let policies = behavior["policies"].as_array().map(|all| all.iter().filter_map(policy).collect());
-    Rules {
+    ScalingRules {
         window: behavior["stabilizationWindowSeconds"].as_u64().map_or(usual.window, Duration::from_secs),
         policies: policies.unwrap_or(usual.policies),
         select: match behavior["selectPolicy"].as_str() {
@@ -79,14 +79,14 @@ fn rules(behavior: &Value, usual: Rules) -> Rules {
     }
 }
 
-fn policy(policy: &Value) -> Option<Policy> {
+fn policy(policy: &Value) -> Option<ScalingPolicy> {
     let value = policy["value"].as_u64().and_then(|value| u32::try_from(value).ok())?;
     let change = match policy["type"].as_str()? {
         "Pods" => ScalingAmount::Pods(value),
         "Percent" => ScalingAmount::Percent(value),
         _ => return None,
     };
-    Some(Policy { change, period: Duration::from_secs(policy["periodSeconds"].as_u64()?) })
+    Some(ScalingPolicy { change, period: Duration::from_secs(policy["periodSeconds"].as_u64()?) })
 }
 
 /// Returns the fields that a proposal sets. Other fields stay unchanged.
@@ -148,12 +148,12 @@ mod tests {
             "cpu",
         )
         .unwrap();
-        let policy = Policy { change: ScalingAmount::Pods(2), period: Duration::from_secs(120) };
+        let policy = ScalingPolicy { change: ScalingAmount::Pods(2), period: Duration::from_secs(120) };
         assert_eq!(
             read.down,
-            Rules { window: Duration::from_secs(60), policies: vec![policy], select: Select::Min }
+            ScalingRules { window: Duration::from_secs(60), policies: vec![policy], select: Select::Min }
         );
-        assert_eq!(read.up, Rules::up());
+        assert_eq!(read.up, ScalingRules::up());
     }
 
     #[test]

@@ -94,7 +94,8 @@ pub struct PlanContext<'a> {
     pub may_read: &'a (dyn Fn(&Scope) -> Result<(), String> + Sync),
     /// The person who asks for the change.
     pub person: &'a Person,
-    /// The approved Helm chart, if its request is planned again. Random values would differ.
+    /// The approved rendering of a Helm chart, when a request is planned again.
+    /// Rendering the chart again could give different random values.
     pub approved: Option<&'a Value>,
     /// Access to stored versions of objects. `None` only in tests without a database.
     pub ledger: Option<&'a Ledger>,
@@ -133,7 +134,7 @@ pub enum PlanError {
     /// The target is already as requested.
     #[error("nothing to do: {0}")]
     Nothing(String),
-    /// Petrel has too much to do. The same request can succeed soon.
+    /// Petrel is busy. A retry can succeed.
     #[error("{0}")]
     Busy(String),
     /// The cluster did not respond, or refused the dry run.

@@ -1,7 +1,7 @@
 //! `apply` creates and changes the objects in a manifest file, with server-side apply.
 
 use super::{change::merge_patch, draft::unblock, manifest, prelude::*};
-use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, Resource, SERVICES, exact};
+use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, exact};
 use crate::objects::{configured, diff, diff_new, listed, node_access, text};
 use crate::policy::Scope;
 use crate::secret::HIDDEN;
@@ -40,7 +40,7 @@ const DEFINITION: Definition = Definition {
     targets: Targets { kinds: &["Namespace"], refusal: "is not a namespace", many: false },
     parameters: &[Parameter::file(
         "manifests",
-        "YAML or JSON. Objects without a namespace get the one of the command",
+        "YAML or JSON. Objects without a namespace use the command's namespace",
     )],
     example: "apply shop -c prod-eu --why \"release 1.42\"",
     risk: Risk::High,
@@ -57,9 +57,9 @@ const DEFINITION: Definition = Definition {
                 CONFIG_MAPS,
                 AUTOSCALERS,
                 DISRUPTION_BUDGETS,
-                Resource("", "persistentvolumeclaims"),
-                Resource("networking.k8s.io", "ingresses"),
-                Resource("networking.k8s.io", "networkpolicies"),
+                RbacResource("", "persistentvolumeclaims"),
+                RbacResource("networking.k8s.io", "ingresses"),
+                RbacResource("networking.k8s.io", "networkpolicies"),
             ],
         ),
         (&[List], ROLLOUT),
@@ -133,7 +133,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         (text(object, "/kind"), namespace_of(object, context.target), text(object, "/metadata/name"))
     };
     if objects.iter().map(name).collect::<BTreeSet<_>>().len() < objects.len() {
-        return Err(invalid("the file has one object twice, with and without its namespace or version"));
+        return Err(invalid("the file contains the same object twice; remove one copy"));
     }
     let is_namespace = |object: &&Value| object["kind"] == "Namespace";
     let made: Vec<String> =
@@ -144,7 +144,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         changes.extend(tried.into_iter().flatten());
     }
     if changes.is_empty() {
-        return Err(PlanError::Nothing("all objects are as the file describes them".into()));
+        return Err(PlanError::Nothing("all objects already match the file".into()));
     }
     let (mut steps, mut undo, mut prior, mut diffs) = (Vec::new(), Vec::new(), Map::new(), String::new());
     let (mut blast, mut verify) = (Blast::default(), Verify { conditions: Vec::new(), within_s: PATIENCE_S });
@@ -160,7 +160,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             Some(before) => {
                 steps.push(Step::Patch { object: object.clone(), kind: PatchKind::Apply, body });
                 let back = merge_patch(&configured(after), &configured(before));
-                // People see this value without its kind, so mask the data of a Secret here.
+                // Mask a Secret's data here.
+                // Later masking cannot see that this patch is for a Secret.
                 let shown = if object.kind == "Secret" { HIDDEN.into() } else { back.clone() };
                 prior.insert(named.clone(), shown);
                 undo.push(Step::Patch { object: object.clone(), kind: PatchKind::Merge, body: back });
@@ -262,7 +263,7 @@ pub(super) async fn rollout(
     if is_same || !WORKLOADS.contains(&reference.kind.as_str()) {
         return Ok(());
     }
-    let subject = Subject {
+    let subject = LiveTarget {
         cluster: context.cluster.clone(),
         object: after.clone(),
         reference: reference.clone(),

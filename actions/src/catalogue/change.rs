@@ -134,13 +134,18 @@ pub fn three_way(list: &str, old: &Value, new: &Value, live: &Value) -> Value {
                 items.iter().find(|other| other[key] == item[key]).cloned().unwrap_or_default()
             };
             let old = old.as_array().map_or(&[][..], Vec::as_slice);
-            let kept = live.iter().filter(|item| !find(new, item).is_null() || find(old, item).is_null());
-            let added = new.iter().filter(|item| find(live, item).is_null());
-            let merge = |item: &Value| match find(new, item) {
-                Value::Null => item.clone(),
-                new => three_way("", &find(old, item), &new, &find(live, item)),
-            };
-            kept.chain(added).map(merge).collect()
+            let position = |item: &Value| live.iter().position(|other| other[key] == item[key]);
+            let is_foreign = |item: &&Value| find(new, item).is_null() && find(old, item).is_null();
+            let mut foreign = live.iter().filter(is_foreign).peekable();
+            // The manifest decides the order of its items. Items of others stay between them.
+            let mut all = Vec::new();
+            for item in new {
+                while let Some(earlier) = foreign.next_if(|other| position(other) < position(item)) {
+                    all.push(earlier.clone());
+                }
+                all.push(three_way("", &find(old, item), item, &find(live, item)));
+            }
+            all.into_iter().chain(foreign.cloned()).collect()
         }
         _ => new.clone(),
     }
@@ -236,7 +241,15 @@ mod tests {
         app["image"] = "2".into();
         assert_eq!(
             three_way("", &old, &new, &live),
-            json!({"replicas": 2, "strategy": {}, "containers": [app, container("mesh", "1"), container("new", "1")]})
+            json!({"replicas": 2, "strategy": {}, "containers": [app, container("new", "1"), container("mesh", "1")]})
         );
+    }
+
+    #[test]
+    fn the_new_manifest_decides_the_order_of_a_list() {
+        let list = |names: &[&str]| -> Value { names.iter().map(|name| json!({"name": name})).collect() };
+        let (old, live) = (list(&["a", "b"]), list(&["theirs", "a", "b"]));
+        let merged = three_way("initContainers", &old, &list(&["new", "b", "a"]), &live);
+        assert_eq!(merged, list(&["new", "theirs", "b", "a"]));
     }
 }

@@ -1,4 +1,4 @@
-//! Reads the objects of a target that names several: `node/n1,n2`, `node/pool=gpu`.
+//! Reads the objects of a multi-object target: `node/n1,n2`, `node/pool=gpu`.
 
 use super::PlanError;
 use super::definition::is_selector;
@@ -12,8 +12,8 @@ use serde_json::Value;
 /// Maximum number of objects that Petrel reads for one target.
 const MOST: u32 = 5_000;
 
-/// Reads the target's objects, sorted by name. Its name is a list of names or a label selector.
-/// Fails if a named object does not exist, or if there are no objects.
+/// Reads the target's objects, sorted by name. The target's name is a list of names or a label
+/// selector. Fails if a named object does not exist, or if there are no objects.
 pub(crate) async fn chosen(cluster: &Cluster, target: &ObjectRef) -> Result<Vec<Value>, PlanError> {
     let ObjectRef { api_version, kind, namespace, name, .. } = target;
     let mut objects = if is_selector(name) {
@@ -25,7 +25,7 @@ pub(crate) async fn chosen(cluster: &Cluster, target: &ObjectRef) -> Result<Vec<
         try_join_all(named.iter().map(|object| cluster.get(object))).await?
     };
     if objects.is_empty() {
-        return Err(PlanError::Invalid(format!("there is no {kind} with {name}")));
+        return Err(PlanError::Invalid(format!("no {kind} matches the selector {name}")));
     }
     objects.sort_by_key(|object| text(object, "/metadata/name"));
     objects.dedup_by_key(|object| text(object, "/metadata/name"));

@@ -100,12 +100,12 @@ fn reads(template: &Value, map: &str, keys: &[&String]) -> Reads {
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     let values = context.parameters["values"].as_object().cloned().unwrap_or_default();
     let keys: Vec<&String> =
         values.keys().filter(|key| subject.object["data"][*key] != values[*key]).collect();
     if keys.is_empty() {
-        return Err(PlanError::Nothing(format!("{} has these values", subject.words())));
+        return Err(PlanError::Nothing(format!("{} already has these values", subject.words())));
     }
     let change = json!({ "data": values });
     let mut draft = Draft::new(&subject, PatchKind::Merge, change).await?;
@@ -130,7 +130,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             let uid = Some(text(&object, "/metadata/uid"));
             let reference = ObjectRef { uid, ..ObjectRef::new("apps/v1", kind, namespace.as_deref(), name) };
             let target = plan.target.clone();
-            let workload = Subject { cluster: subject.cluster.clone(), object, reference, target };
+            let workload = LiveTarget { cluster: subject.cluster.clone(), object, reference, target };
             match reads {
                 Reads::Never => continue,
                 Reads::Always if !all => others.push(workload.words()),
@@ -155,13 +155,13 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         plan.blast.notes.push(note);
     }
     if restarted.is_empty() && others.is_empty() {
-        plan.blast.notes.push("no Deployment, StatefulSet or DaemonSet reads this".into());
+        plan.blast.notes.push("no Deployment, StatefulSet or DaemonSet reads this ConfigMap".into());
     }
     Ok(plan)
 }
 
 /// Adds the restart of a workload, the check of its rollout, and the restart for undo.
-async fn restart(workload: &Subject, at: &str, plan: &mut Plan) -> Result<()> {
+async fn restart(workload: &LiveTarget, at: &str, plan: &mut Plan) -> Result<()> {
     let blast = workload.blast().await?;
     let patch = |at: Value| Step::Patch {
         object: workload.reference.clone(),

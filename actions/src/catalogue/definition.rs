@@ -3,8 +3,8 @@
 //! Petrel derives everything else from the [`Definition`]: the command with help and completion,
 //! the step in healing rules, the JSON schema of the HTTP API, and the Kubernetes permissions.
 
-use super::parameter::{Parameter, ParameterPosition};
-use crate::cluster::{Resource, Right, Verb, by_word};
+use super::parameter::{Kind, Parameter, ParameterPosition};
+use crate::cluster::{RbacResource, Right, Verb, by_word};
 use crate::objects::{Named, accept, listed, split_target};
 use crate::query::selector;
 use ledger::{Risk, Target};
@@ -28,7 +28,7 @@ pub struct Definition {
     /// The risk of a plan depends on the state of the cluster.
     pub risk: Risk,
     /// Kubernetes permissions to plan, run, verify and undo the action.
-    pub rights: &'static [(&'static [Verb], &'static [Resource])],
+    pub rights: &'static [(&'static [Verb], &'static [RbacResource])],
 }
 
 /// The objects that an action works on.
@@ -83,8 +83,14 @@ impl Definition {
         self.file().is_none() && self.targets.kinds != [RELEASE] && !self.rights.is_empty()
     }
 
+    /// Returns the first parameter of this kind with its text, if the request has one.
+    pub fn given<'a>(&self, kind: Kind, parameters: &'a Value) -> Option<(&'static Parameter, &'a str)> {
+        let parameter = self.parameters.iter().find(|parameter| parameter.kind == kind)?;
+        Some((parameter, parameters[parameter.key()].as_str()?))
+    }
+
     pub fn rights(&self) -> Vec<Right> {
-        let right = |verbs: &'static [Verb], resource: Resource| {
+        let right = |verbs: &'static [Verb], resource: RbacResource| {
             verbs.iter().map(move |verb| Right { resource, verb: *verb })
         };
         let all = self.rights.iter();

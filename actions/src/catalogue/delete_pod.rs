@@ -35,7 +35,7 @@ impl Action for DeletePod {
 }
 
 pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     let pod = &subject.object;
     if let Some(since) = pod["metadata"]["deletionTimestamp"].as_str() {
         return Err(PlanError::Nothing(format!("{} is being deleted since {since}", subject.words())));
@@ -59,7 +59,7 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                 Ok(siblings) => {
                     blast.of = siblings.max(1);
                     if siblings == 1 {
-                        blast.notes.push("it is the only pod of its workload".into());
+                        blast.notes.push("this is the only pod of its workload".into());
                     }
                 }
                 Err(why) => blast.notes.push(format!("the number of pods of its workload is unknown: {why}")),
@@ -69,12 +69,12 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             }
         }
         None => {
-            blast.notes.push("no controller owns it, so nothing creates another pod".into());
+            blast.notes.push("this pod has no controller, so nothing replaces it".into());
             risk = Risk::High;
         }
     }
     if items(&pod["spec"]["volumes"]).any(|volume| volume["emptyDir"].is_object()) {
-        blast.notes.push("its emptyDir volumes are lost".into());
+        blast.notes.push("the data in the pod's emptyDir volumes is lost".into());
     }
     subject.cluster.delete(&subject.reference, None, true).await?;
     let grace = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30).min(3600) as u32;
@@ -106,7 +106,7 @@ fn telling(pod: &Value) -> Value {
 
 /// Returns the workload that will replace the pod, and its number of pods or why that is unknown.
 /// For a pod of a ReplicaSet, this is the owner of the ReplicaSet.
-async fn owner(subject: &Subject) -> Result<Option<(ObjectRef, Result<u32, String>)>, ClusterError> {
+async fn owner(subject: &LiveTarget) -> Result<Option<(ObjectRef, Result<u32, String>)>, ClusterError> {
     let namespace = subject.reference.namespace.clone();
     let reference = |owner: &Value| ObjectRef {
         api_version: text(owner, "/apiVersion"),

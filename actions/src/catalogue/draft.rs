@@ -3,7 +3,7 @@
 
 use super::action::{PlanContext, PlanError, Result};
 use super::change;
-use super::workload::Subject;
+use super::workload::LiveTarget;
 use crate::cluster::ClusterError;
 use crate::objects::{configured, diff};
 use futures::TryFutureExt;
@@ -33,7 +33,7 @@ pub struct Draft {
 
 impl Draft {
     /// Tries a change. The draft has medium risk, no impact and no conditions.
-    pub async fn new(subject: &Subject, kind: PatchKind, change: Value) -> Result<Draft> {
+    pub async fn new(subject: &LiveTarget, kind: PatchKind, change: Value) -> Result<Draft> {
         let after = subject.dry_run(kind, &change).await?;
         let (summary, blast, conditions) = (String::new(), Blast::default(), Vec::new());
         let (about_replicas, risk, within_s) = (false, Risk::Medium, 60);
@@ -41,7 +41,7 @@ impl Draft {
     }
 
     /// Tries a change of the pod template. Adds the impact and the conditions of the rollout.
-    pub async fn rollout(subject: &Subject, kind: PatchKind, change: Value) -> Result<Draft> {
+    pub async fn rollout(subject: &LiveTarget, kind: PatchKind, change: Value) -> Result<Draft> {
         let blast = subject.blast().err_into::<PlanError>();
         let (mut blast, draft) = try_join(blast, Draft::new(subject, kind, change)).await?;
         subject.rollout_notes(&mut blast);
@@ -51,7 +51,7 @@ impl Draft {
     }
 
     /// Returns the plan. Its undo steps restore exactly the changed fields, and remove added ones.
-    pub fn plan(self, context: PlanContext<'_>, subject: &Subject) -> Result<Plan> {
+    pub fn plan(self, context: PlanContext<'_>, subject: &LiveTarget) -> Result<Plan> {
         let diff = diff(&subject.object, &self.after, self.about_replicas);
         if diff.is_empty() {
             let why = format!("the cluster would not change anything about {}", subject.words());

@@ -23,11 +23,7 @@ const DEFINITION: Definition = Definition {
             "Time for all pods to move, such as 30m",
         )
         .or("1h"),
-        Parameter::option(
-            "force",
-            Kind::Switch,
-            "Also move pods that lose data or that nothing creates again",
-        ),
+        Parameter::option("force", Kind::Switch, "Also evict pods that have emptyDir data or no controller"),
     ],
     example: "drain node/worker-1 -c prod-eu --why \"replace the disk\"",
     risk: Risk::High,
@@ -92,7 +88,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         within_s: parameters["within_s"].as_u64().unwrap_or(3600) as u32,
     });
     let opens = super::definition::quote(&format!("node/{}", target.name));
-    blast.facts.push(("Afterwards".into(), format!("`uncordon {opens}` lets pods in again")));
+    blast.facts.push(("Afterwards".into(), format!("`uncordon {opens}` allows new pods again")));
     let uid = match all.as_slice() {
         [one] => one.uid.clone(),
         _ => None,

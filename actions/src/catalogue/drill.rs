@@ -78,7 +78,7 @@ impl Action for Drill {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fault {
+enum DrillFault {
     PodKill,
     CrashLoop,
     Oom,
@@ -86,14 +86,14 @@ enum Fault {
     NetworkDelay,
 }
 
-impl Fault {
-    fn read(word: &str) -> Option<Fault> {
+impl DrillFault {
+    fn read(word: &str) -> Option<DrillFault> {
         Some(match word {
-            "pod-kill" => Fault::PodKill,
-            "crash-loop" => Fault::CrashLoop,
-            "oom" => Fault::Oom,
-            "bad-image" => Fault::BadImage,
-            "network-delay" => Fault::NetworkDelay,
+            "pod-kill" => DrillFault::PodKill,
+            "crash-loop" => DrillFault::CrashLoop,
+            "oom" => DrillFault::Oom,
+            "bad-image" => DrillFault::BadImage,
+            "network-delay" => DrillFault::NetworkDelay,
             _ => return None,
         })
     }
@@ -103,13 +103,13 @@ impl Fault {
     /// Returns `None` if the fault changes no container.
     fn change(self, container: &Value) -> Option<(Value, &'static str, Value, &'static str)> {
         Some(match self {
-            Fault::PodKill | Fault::NetworkDelay => return None,
-            Fault::CrashLoop => {
+            DrillFault::PodKill | DrillFault::NetworkDelay => return None,
+            DrillFault::CrashLoop => {
                 let command = json!(["/petrel-drill/crash"]);
                 (json!({"command": command}), "command", command, "gets a command that does not exist")
             }
-            Fault::Oom => {
-                // The minimum memory with which a runtime starts a container.
+            DrillFault::Oom => {
+                // Container runtimes start no container with less memory.
                 // Change the request too, because it must not be above the limit.
                 let least = json!("8Mi");
                 let mut resources = json!({"limits": {"memory": least}});
@@ -118,7 +118,7 @@ impl Fault {
                 }
                 (json!({"resources": resources}), "resources/limits/memory", least, "gets 8Mi of memory")
             }
-            Fault::BadImage => {
+            DrillFault::BadImage => {
                 // Host names that end with `.invalid` never exist (RFC 2606).
                 let image = json!("petrel-drill.invalid/missing:drill");
                 (json!({"image": image}), "image", image, "gets an image that cannot be pulled")
@@ -136,13 +136,13 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     if let Some(staged) = drill_staged::of(word) {
         return drill_staged::plan(context, staged, within_s).await;
     }
-    let Some(fault) = Fault::read(word) else {
+    let Some(fault) = DrillFault::read(word) else {
         return Err(PlanError::Invalid(format!("there is no fault {word}")));
     };
-    if fault == Fault::NetworkDelay {
+    if fault == DrillFault::NetworkDelay {
         return delay(context, within_s).await;
     }
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     subject.not_paused("break")?;
     let containers = &subject.template()["spec"]["containers"];
     let Some((change, field, value, what)) = fault.change(&containers[0]) else {
@@ -157,7 +157,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let object = subject.reference.clone();
     let pointer = format!("/spec/template/spec/containers/0/{field}");
     draft.summary = format!(
-        "drill {word}: container {name} of {} {what}, until it is healed, {within_s} s at most",
+        "drill {word}: container {name} of {} {what}, until it is healed or for at most {within_s} s",
         subject.words()
     );
     draft.risk = Risk::High;
@@ -177,7 +177,7 @@ async fn delay(context: PlanContext<'_>, within_s: u32) -> Result<Plan> {
 }
 
 /// Deletes the first pod by name, like `delete-pod`. The request's target stays the Deployment.
-async fn kill(context: PlanContext<'_>, subject: Subject, within_s: u32) -> Result<Plan> {
+async fn kill(context: PlanContext<'_>, subject: LiveTarget, within_s: u32) -> Result<Plan> {
     let pods = subject.pods().await?;
     let live = pods.iter().filter(|pod| pod["metadata"]["deletionTimestamp"].is_null());
     let Some(pod) = live.map(|pod| text(pod, "/metadata/name")).min() else {
@@ -200,7 +200,7 @@ mod tests {
     fn every_fault_changes_the_field_that_its_condition_reads() {
         for name in FAULTS {
             let elsewhere = drill_api::of(name).is_some() || drill_staged::of(name).is_some();
-            let fault = Fault::read(name);
+            let fault = DrillFault::read(name);
             assert!(fault.is_some() != elsewhere, "{name}");
             let change = fault.and_then(|fault| fault.change(&json!({})));
             if let Some((change, field, value, _)) = change {

@@ -11,10 +11,11 @@ use serde_json::{Value, json};
 
 const API_VERSION: &str = "admissionregistration.k8s.io/v1";
 const KIND: &str = "ValidatingWebhookConfiguration";
-/// An address that nobody uses (RFC 5737, TEST-NET-1).
+/// A reserved IP address that never responds (RFC 5737, TEST-NET-1).
 const NOBODY: &str = "https://192.0.2.1/petrel-drill";
 const POINTER: &str = "/webhooks/0/clientConfig/url";
-/// Drills spare these namespaces. Without the cluster's own components, nodes would be lost.
+/// Drills are not allowed in these namespaces.
+/// Without the cluster's own components, nodes would be lost.
 const SPARED: [&str; 3] = ["kube-system", "kube-public", "kube-node-lease"];
 const MOST: u32 = 10_000;
 

@@ -23,10 +23,14 @@ const DEFINITION: Definition = Definition {
         Parameter::option(
             "labels",
             Kind::KeyValue("name", "value"),
-            "For rules of the policy: environment=live",
+            "Labels for policy rules: environment=live",
         ),
         Parameter::option("within", Kind::Duration(WITHIN), "The approval expires after this time").or("1h"),
-        Parameter::option("started-by", Kind::Text, "The person who started it, who may not approve it"),
+        Parameter::option(
+            "started-by",
+            Kind::Person,
+            "The person who started the change and so may not approve it",
+        ),
         Parameter::option(
             "callback",
             Kind::Text,
@@ -75,14 +79,14 @@ fn plan(context: PlanContext<'_>) -> Plan {
     Plan {
         blast: Blast {
             facts: facts.collect(),
-            with_person: Some("Petrel cannot judge what it does not run".into()),
+            with_person: Some("Petrel cannot assess an external change".into()),
             ..Blast::default()
         },
         ..context.blank_plan(given("title").unwrap_or_default())
     }
 }
 
-/// Shortens the time for votes if the requester wants a decision sooner.
+/// Shortens the approval timeout if the requester wants a decision sooner.
 pub fn limit(plan: &MaskedPlan, decision: &mut Decision) {
     let within = plan.parameters["within_s"].as_u64().filter(|_| plan.action == DEFINITION.name);
     if let (Decision::Needs { quorum, .. }, Some(within)) = (decision, within) {

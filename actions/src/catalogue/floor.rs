@@ -36,7 +36,7 @@ impl Action for Floor {
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     let hpas = autoscaler::of_workload(&subject.cluster, &subject.reference).await?;
     let found = hpas.iter().find_map(|hpa| Some((hpa, Floors::of(hpa)?)));
     let Some((hpa, floors)) = found else {

@@ -18,6 +18,8 @@ const LONGEST_NAME: usize = 53;
 /// Seconds until a release without workloads must be complete.
 const PATIENCE_S: u32 = 300;
 
+const FORCE: &str = "--force-conflicts";
+
 const TARGETS: Targets = Targets { kinds: &[RELEASE], refusal: "is not a Helm release", many: false };
 
 const CHART: [Parameter; 5] = [
@@ -30,8 +32,8 @@ const CHART: [Parameter; 5] = [
     Parameter::option("set", Kind::KeyValue("value", "text"), "Values that change: image.tag=1.5,replicas=3"),
     Parameter::option(
         "then",
-        Kind::Text,
-        "Ask for the same on these clusters, one after the other: prod-us,prod-ap",
+        Kind::NextClusters,
+        "Request the same change on these clusters, one after the other: prod-us,prod-ap",
     ),
     Parameter::file("values", "Values as YAML. Write secrets here: only the encrypted plan contains them"),
 ];
@@ -119,7 +121,7 @@ impl Action for Helm {
 /// The policy would see only the first name.
 fn is_single(value: &str) -> bool {
     match value.strip_prefix('{') {
-        // `helm` reads what follows the brace as another value.
+        // `helm` reads text after the closing brace as another value.
         Some(list) => list.find('}').map(|end| end + 1) == Some(list.len()),
         None => !value.contains(','),
     }
@@ -178,11 +180,15 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         let scope = Scope::of_object(&object.kind, object.namespace.as_deref(), &object.name);
         (context.may_read)(&scope).map_err(PlanError::Invalid)?;
     }
-    let changes = changes(&context, &old_objects, &new_objects).await?;
+    let is_server_side = old.is_server_side() && command.iter().any(|word| word == FORCE);
+    let changes = changes(&context, &old_objects, &new_objects, is_server_side).await?;
     let copies = Secrets::of([&old.config, &new.config]);
     let mut diff = differences(&namespace, &changes, &old.config, &new.config, &copies);
     if diff.is_empty() && old.hooks == new.hooks && action == "helm-upgrade" {
-        return Err(PlanError::Nothing(format!("release {} has this chart and these values", release.name)));
+        return Err(PlanError::Nothing(format!(
+            "release {} already has this chart and these values",
+            release.name
+        )));
     }
     hooked.retain(|one| is_shown(action, one.hook, old, new));
     check_hooks(&context, &changes, &old_hooked, &mut hooked).await?;
@@ -230,7 +236,7 @@ async fn content(context: &PlanContext<'_>, (revision, digest): &(Revision, Stri
 }
 
 fn busy() -> PlanError {
-    let why = "Petrel still renders other charts, and only one at a time for each person; try again soon";
+    let why = "Petrel is busy rendering charts (only one at a time per person); try again soon";
     PlanError::Busy(why.into())
 }
 
@@ -352,7 +358,7 @@ fn back_to(revision: u32, content: &Release) -> Vec<String> {
 /// Without this flag, Helm would fail if another tool has changed a field.
 /// Overwriting such changes is correct, because people have approved the new values.
 fn with_force(command: &str, content: &Release) -> Vec<String> {
-    let force = (content.apply_method == "ssa").then_some("--force-conflicts");
+    let force = content.is_server_side().then_some(FORCE);
     std::iter::once(command).chain(force).map(String::from).collect()
 }
 

@@ -52,11 +52,19 @@ pub fn is_shown(action: &str, hook: &Hook, old: &Release, new: &Release) -> bool
 }
 
 /// Returns the objects that change. `old` and `new` are the objects in the manifests.
-pub async fn changes(context: &PlanContext<'_>, old: &Objects, new: &Objects) -> Result<Vec<ObjectChange>> {
+/// `is_server_side` is true if `helm` changes them with server-side apply.
+pub async fn changes(
+    context: &PlanContext<'_>,
+    old: &Objects,
+    new: &Objects,
+    is_server_side: bool,
+) -> Result<Vec<ObjectChange>> {
     let all: Vec<&ObjectRef> = old.keys().chain(new.keys().filter(|key| !old.contains_key(key))).collect();
     let mut changes = Vec::new();
     for some in all.chunks(AT_ONCE) {
-        let tried = some.iter().map(|object| attempt(context, object, old.get(object), new.get(object)));
+        let tried = some
+            .iter()
+            .map(|object| attempt(context, object, old.get(object), new.get(object), is_server_side));
         changes.extend(try_join_all(tried).await?.into_iter().flatten());
     }
     Ok(changes)
@@ -105,6 +113,7 @@ async fn attempt(
     object: &ObjectRef,
     old: Option<&Value>,
     new: Option<&Value>,
+    is_server_side: bool,
 ) -> Result<Option<ObjectChange>> {
     let live = find(context, object).await?;
     let after = match (&live, new) {
@@ -118,20 +127,35 @@ async fn attempt(
             }
             Value::Null
         }
+        // Send the same call as `helm`, because only the API server knows how it merges each list.
+        (Some(_), Some(new)) if is_server_side => {
+            context.cluster.try_helm_apply(object, &in_release(new, context.target)).await?
+        }
         (Some(live), Some(new)) => {
             let wanted = three_way("", old.unwrap_or(&Value::Null), new, live);
             let patch = merge_patch(&configured(live), &configured(&wanted));
             if patch == json!({}) {
                 return Ok(None);
             }
-            let after = context.cluster.try_merge(object, &patch).await?;
-            if configured(live) == configured(&after) {
-                return Ok(None);
-            }
-            after
+            context.cluster.try_merge(object, &patch).await?
         }
     };
+    if live.as_ref().is_some_and(|live| configured(live) == configured(&after)) {
+        return Ok(None);
+    }
     Ok(Some(ObjectChange { object: object.clone(), before: live, after, body: Value::Null }))
+}
+
+/// Returns a manifest with the label and the annotations that `helm` adds to it.
+fn in_release(manifest: &Value, release: &ledger::Target) -> Value {
+    let marks = json!({"metadata": {
+        "labels": {"app.kubernetes.io/managed-by": "Helm"},
+        "annotations": {
+            "meta.helm.sh/release-name": release.name,
+            "meta.helm.sh/release-namespace": release.namespace,
+        },
+    }});
+    three_way("", &Value::Null, &marks, manifest)
 }
 
 /// Returns the diff of all objects and of the values, without secrets.
@@ -163,14 +187,15 @@ pub fn hooks(namespace: &str, hooks: &[Hooked<'_>], copies: &Secrets) -> String 
         let name = label(object, Some(namespace));
         let diff = diff_with_copies(None, document, copies);
         let new = section(&format!("hook {name}: {}", hook.events.join(", ")), &diff);
-        // A removed line, because approvals do not cover the notes of a plan.
+        // Show this as a removed line, because an approval covers the diff, but not the notes.
         let replaced = if *is_foreign { "-# the object of another hook\n" } else { "" };
         new + replaced
     };
     hooks.iter().map(lines).collect()
 }
 
-/// Warns of objects in which only the requester's word says that a hidden text is a secret.
+/// Returns a warning about objects into which the chart copies secret values.
+/// Approvers cannot see these values, so they cannot check that the values really are secrets.
 pub fn hidden_copies(
     namespace: &str,
     changes: &[ObjectChange],

@@ -6,7 +6,7 @@ use super::prelude::*;
 use crate::autoscaler::{self, FLOORS, Floors, PREVIOUS, RESOURCE, Study, Wish, study};
 use crate::cluster::{ClusterError, NODE_METRICS};
 use crate::objects::{diff, diff_new, diff_removed, text};
-use forecast::capacity::hpa::{Keep, Proposal};
+use forecast::capacity::hpa::{Proposal, ReasonToKeep};
 use forecast::capacity::replay::Autoscaler;
 use ledger::PodChange;
 use std::time::Duration;
@@ -23,13 +23,25 @@ const DEFINITION: Definition = Definition {
         Parameter::before_target(
             "do",
             Kind::Choice(&["propose", "rollback"]),
-            "propose: bounds and target for the coming load. rollback: what was there before Petrel changed it",
+            "propose: bounds and target for the coming load. rollback: undo Petrel's changes to the HPA",
         )
         .or("propose"),
-        Parameter::option("load", Kind::Text, "Metric that cpu follows, such as qps; if left out, cpu itself is forecast"),
+        Parameter::option(
+            "load",
+            Kind::Text,
+            "Metric that drives CPU usage, such as qps; by default CPU usage is forecast",
+        ),
         Parameter::option("hours", Kind::Count(6..=168), "How far to look ahead").or("24"),
-        Parameter::option("min", Kind::Count(1..=10_000), "Never fewer replicas; if left out, 2 in production"),
-        Parameter::option("external", Kind::Text, "Also scale by the forecast, as an external metric with this name: predicted_qps"),
+        Parameter::option(
+            "min",
+            Kind::Count(1..=10_000),
+            "Minimum number of replicas; by default 2 in production",
+        ),
+        Parameter::option(
+            "external",
+            Kind::Text,
+            "Also scale by the forecast, as an external metric with this name: predicted_qps",
+        ),
     ],
     example: "hpa propose deploy/checkout -n shop -c prod-eu --why \"sale on Friday\"",
     risk: Risk::Medium,
@@ -64,7 +76,7 @@ impl Action for Hpa {
 }
 
 async fn propose(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     let running = subject.pods().await?;
     let found = study(&subject.cluster, &subject.reference, &subject.object, &running, &wish(&context))
         .await
@@ -107,7 +119,7 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
         }
     }
     for warning in &found.warnings {
-        blast.notes.push(format!("Prometheus warns that parts may be missing: {warning}"));
+        blast.notes.push(format!("Prometheus warns that data may be missing: {warning}"));
     }
     let from = if found.hpa.is_some() { format!(" from {before}") } else { String::new() };
     let risk = if wanted.max < found.proposal.current.max { Risk::Medium } else { Risk::Low };
@@ -137,10 +149,10 @@ pub(super) fn wish(context: &PlanContext<'_>) -> Wish {
 
 /// Returns the forecast metric if the request wants to scale by it.
 /// Fails if the forecast was not accurate enough in the past.
-fn by_forecast(context: &PlanContext<'_>, subject: &Subject, found: &Study) -> Result<Option<Value>> {
+fn by_forecast(context: &PlanContext<'_>, subject: &LiveTarget, found: &Study) -> Result<Option<Value>> {
     let Some(name) = context.parameters["external"].as_str() else { return Ok(None) };
     match &found.proposal.keep {
-        None | Some(Keep::NoGain { .. }) => {}
+        None | Some(ReasonToKeep::NoGain { .. }) => {}
         Some(why) => return Err(PlanError::Invalid(format!("it cannot scale by a forecast: {why}"))),
     }
     let (pod, relation) = (&found.pod, &found.relation);
@@ -165,14 +177,14 @@ fn floors(found: &Study, context: &PlanContext<'_>) -> Option<Floors> {
     Floors::new(&schedule, context.at, wish(context).horizon, back)
 }
 
-/// Returns half the forecast time. A schedule that ends sooner is worth renewing.
+/// Returns half the forecast horizon. Petrel renews a schedule that ends within this time.
 fn half(context: &PlanContext<'_>) -> jiff::SignedDuration {
     jiff::SignedDuration::from_secs(wish(context).horizon.as_secs() as i64 / 2)
 }
 
 /// Changes an existing HPA. Undo restores each field and the annotations.
 async fn change(
-    subject: &Subject,
+    subject: &LiveTarget,
     hpa: &Value,
     wanted: &Autoscaler,
     floors: Option<&Floors>,
@@ -187,7 +199,7 @@ async fn change(
     }
     spec["metrics"].as_array_mut().into_iter().for_each(|metrics| metrics.extend(forecast.cloned()));
     let kept = hpa["metadata"]["annotations"].get(PREVIOUS).cloned().unwrap_or(Value::Null);
-    // After several changes by Petrel, keep the state before the first one.
+    // If Petrel has changed the HPA before, keep the saved state from before its first change.
     let before = match autoscaler::previous(hpa) {
         Some(_) => kept.clone(),
         None => hpa["spec"].to_string().into(),
@@ -206,13 +218,13 @@ async fn change(
     Ok((object.clone(), patch(body), patch(undo), diff(hpa, &after, true), now))
 }
 
-fn reference(subject: &Subject, hpa: &Value) -> ObjectRef {
+fn reference(subject: &LiveTarget, hpa: &Value) -> ObjectRef {
     let (namespace, name) = (subject.reference.namespace.as_deref(), text(hpa, "/metadata/name"));
     let object = ObjectRef::new("autoscaling/v2", "HorizontalPodAutoscaler", namespace, name);
     ObjectRef { uid: Some(text(hpa, "/metadata/uid")), ..object }
 }
 
-pub(super) async fn dry_run(subject: &Subject, hpa: &Value, body: &Value) -> Result<(ObjectRef, Value)> {
+pub(super) async fn dry_run(subject: &LiveTarget, hpa: &Value, body: &Value) -> Result<(ObjectRef, Value)> {
     let object = reference(subject, hpa);
     let mut sent = body.clone();
     sent["metadata"]["resourceVersion"] = text(hpa, "/metadata/resourceVersion").into();
@@ -222,7 +234,7 @@ pub(super) async fn dry_run(subject: &Subject, hpa: &Value, body: &Value) -> Res
 
 /// Creates an HPA with the name of its workload. Undo deletes it.
 async fn create(
-    subject: &Subject,
+    subject: &LiveTarget,
     wanted: &Autoscaler,
     floors: Option<&Floors>,
     forecast: Option<&Value>,
@@ -240,7 +252,7 @@ async fn create(
 /// The HPA must have these bounds, its controller must work, and the workload must be healthy.
 /// Adds a note if it is unknown whether the controller can scale.
 pub(super) async fn conditions(
-    subject: &Subject,
+    subject: &LiveTarget,
     object: &ObjectRef,
     wanted: &Autoscaler,
     notes: &mut Vec<String>,
@@ -269,7 +281,7 @@ pub(super) async fn conditions(
 
 /// Restores the autoscaler that existed before Petrel changed it.
 async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     let hpas = autoscaler::of_workload(&subject.cluster, &subject.reference).await?;
     let Some((hpa, previous)) = hpas.iter().find_map(|hpa| Some((hpa, autoscaler::previous(hpa)?))) else {
         return Err(PlanError::Nothing(format!("Petrel has changed no HPA of {}", subject.words())));
@@ -289,7 +301,7 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
         plan.summary = format!("delete HPA {name} of {}; there was none before", subject.words());
         plan.diff =
             diff_removed(&json!({"kind": "HorizontalPodAutoscaler", "name": name, "spec": hpa["spec"]}));
-        plan.blast.notes.push(format!("it stays at {replicas} replicas, whatever the load"));
+        plan.blast.notes.push(format!("the workload stays at {replicas} replicas, regardless of load"));
         plan.risk = Risk::Medium;
         plan.steps = vec![Step::Delete { object: object.clone(), grace_period_seconds: None }];
         plan.verify.conditions = vec![Condition::Gone { object }];

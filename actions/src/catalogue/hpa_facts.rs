@@ -14,7 +14,7 @@ pub(super) fn same_bounds(a: &Autoscaler, b: &Autoscaler) -> bool {
 /// Returns a text such as `2 to 20 pods at 70 %`.
 pub(super) fn bounds(autoscaler: &Autoscaler) -> String {
     if autoscaler.min == autoscaler.max {
-        return format!("{} pods whatever the load", autoscaler.min);
+        return format!("{} pods regardless of load", autoscaler.min);
     }
     format!("{} to {} pods at {} %", autoscaler.min, autoscaler.max, autoscaler.target)
 }
@@ -32,7 +32,10 @@ pub(super) fn facts(
         |share: Option<f64>| share.map_or_else(|| "unknown".into(), |s| format!("{:.0} %", 100.0 * s));
     let mut facts = vec![("Now".to_string(), bounds(now)), ("Proposed".into(), bounds(wanted))];
     if stands.is_some_and(|stands| !same_bounds(stands, &proposal.current)) {
-        facts.push(("Compared with".into(), format!("{}, as before Petrel", bounds(&proposal.current))));
+        facts.push((
+            "Compared with".into(),
+            format!("{}, the settings before Petrel's change", bounds(&proposal.current)),
+        ));
     }
     if let Some((end, steps)) = floors.and_then(|floors| floors.to_come().split_last()) {
         let step =
@@ -66,7 +69,7 @@ pub(super) fn facts(
         facts.push((
             "Forecast".into(),
             format!(
-                "MAPE {}, WAPE {}, 95 % interval held {:.0} %",
+                "MAPE {}, WAPE {}, 95 % interval covered {:.0} % of values",
                 percent(record.mape),
                 percent(record.wape),
                 100.0 * record.coverage

@@ -84,7 +84,7 @@ pub(super) struct Delay<'a> {
 
 pub(super) async fn inject(context: PlanContext<'_>, delay: Delay<'_>) -> Result<Plan> {
     let Delay { ms: delay_ms, lasts_s, percent, service: named } = delay;
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     let namespace = subject.reference.namespace.clone().unwrap_or_default();
     let service = service(&subject, named).await?;
     let fault = json!({"delay": {"fixedDelay": seconds(delay_ms), "percentage": {"value": percent}}});
@@ -95,7 +95,7 @@ pub(super) async fn inject(context: PlanContext<'_>, delay: Delay<'_>) -> Result
         "{percent} % of the requests that sidecars send to Service {service} take {} longer",
         seconds(delay_ms)
     ));
-    blast.notes.push("reverted at its end or when it is cancelled".into());
+    blast.notes.push("Petrel removes the delay when the time is up or the request is cancelled".into());
     let DelayChange { object, step, undo, diff, prior } = match routing {
         Some(found) => amend(&subject, &found, &fault).await?,
         None => make(&subject, &namespace, &service, &fault).await?,
@@ -130,7 +130,7 @@ fn pointer(route: usize) -> String {
 }
 
 /// Returns the Service that leads to the workload.
-async fn service(subject: &Subject, wanted: Option<&str>) -> Result<String> {
+async fn service(subject: &LiveTarget, wanted: Option<&str>) -> Result<String> {
     let namespace = subject.reference.namespace.as_deref();
     let all = subject.cluster.list("v1", "Service", namespace, None, None, MOST).await?;
     let labels = &subject.template()["metadata"]["labels"];
@@ -153,7 +153,7 @@ async fn service(subject: &Subject, wanted: Option<&str>) -> Result<String> {
 }
 
 /// Returns the VirtualService that routes requests for this Service.
-async fn routing(subject: &Subject, namespace: &str, service: &str) -> Result<Option<Value>> {
+async fn routing(subject: &LiveTarget, namespace: &str, service: &str) -> Result<Option<Value>> {
     let all = match subject.cluster.list(ISTIO, KIND, Some(namespace), None, None, MOST).await {
         Err(ClusterError::NotFound { .. }) => {
             let why = "the cluster has no Istio: it does not serve VirtualServices of networking.istio.io/v1";
@@ -192,7 +192,7 @@ fn reference(namespace: Option<String>, name: String, uid: Option<String>) -> Ob
 
 /// Adds the fault to the existing HTTP routes.
 /// Undo removes the fault only from routes that still have it, in case somebody changed them.
-async fn amend(subject: &Subject, found: &Value, fault: &Value) -> Result<DelayChange> {
+async fn amend(subject: &LiveTarget, found: &Value, fault: &Value) -> Result<DelayChange> {
     let name = text(found, "/metadata/name");
     let routes = found["spec"]["http"].as_array().map_or(&[][..], Vec::as_slice);
     if routes.is_empty() {
@@ -200,7 +200,7 @@ async fn amend(subject: &Subject, found: &Value, fault: &Value) -> Result<DelayC
     }
     if routes.iter().any(|route| !route["fault"].is_null()) {
         return Err(PlanError::Invalid(format!(
-            "{KIND} {name} already injects a fault, and Petrel could not tell it from its own"
+            "{KIND} {name} already injects a fault; remove that fault first"
         )));
     }
     let (mut ops, mut back) = (Vec::new(), Vec::new());
@@ -227,7 +227,7 @@ async fn amend(subject: &Subject, found: &Value, fault: &Value) -> Result<DelayC
 }
 
 /// Creates a VirtualService that delays requests.
-async fn make(subject: &Subject, namespace: &str, service: &str, fault: &Value) -> Result<DelayChange> {
+async fn make(subject: &LiveTarget, namespace: &str, service: &str, fault: &Value) -> Result<DelayChange> {
     let name = format!("petrel-delay-{service}");
     let object = reference(subject.reference.namespace.clone(), name.clone(), None);
     let route = json!({"destination": {"host": service}});

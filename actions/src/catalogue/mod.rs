@@ -57,7 +57,7 @@ pub use loaded::{generation, load_runbooks};
 pub use parameter::{Kind, Parameter, ParameterPosition};
 pub use proposed::drawing;
 pub(crate) use temporary::temporarily;
-pub use watch::{Due, Watch, WatchResult};
+pub use watch::{AppliedProposal, Due, WatchResult};
 
 /// Returns the actions that are written in Rust.
 pub fn built_in() -> &'static [&'static dyn Action] {
@@ -102,7 +102,7 @@ pub fn shown(plan: &Plan, keys: &Keys) -> Shown {
     shown.plan.parameters = without_files(&plan.action, &plan.parameters);
     if changed_lines(&plan.diff).iter().any(|line| line.starts_with('+') && line.contains(MAY_RUN)) {
         shown.plan.risk = Risk::High;
-        shown.plan.blast.notes.push("a hidden value may be a command; check it where it comes from".into());
+        shown.plan.blast.notes.push("a hidden value may be a command; check the value at its source".into());
     }
     shown
 }

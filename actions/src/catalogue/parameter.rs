@@ -35,6 +35,10 @@ pub enum ParameterPosition {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
     Text,
+    /// The name of a person in the policy file.
+    Person,
+    /// Clusters on which Petrel repeats the request after it has succeeded: `prod-us,prod-ap`.
+    NextClusters,
     /// A whole number.
     Count(RangeInclusive<u32>),
     /// A whole number, or a change of the current one: `6`, `+2`, `-1`.
@@ -134,7 +138,9 @@ impl Parameter {
         };
         let argument = match &self.kind {
             Kind::Count(_) if self.place == ParameterPosition::Option => argument.value_name("N"),
-            Kind::Text | Kind::Count(_) => argument.value_name(self.name.to_uppercase()),
+            Kind::Text | Kind::Person | Kind::NextClusters | Kind::Count(_) => {
+                argument.value_name(self.name.to_uppercase())
+            }
             Kind::Change => argument.value_name(self.name.to_uppercase()).allow_negative_numbers(true),
             Kind::Duration(_) => argument.value_name("TIME"),
             Kind::Choice(words) if words.len() < 4 => argument
@@ -184,7 +190,7 @@ impl Parameter {
             format!("{}: '{shown}' is not {wanted}", self.name)
         };
         let read = match &self.kind {
-            Kind::Text => {
+            Kind::Text | Kind::Person | Kind::NextClusters => {
                 let may_be_empty = self.default == Some("");
                 value.as_str().filter(|text| !text.is_empty() || may_be_empty).map(Value::from)
             }
@@ -280,7 +286,7 @@ impl Parameter {
 
     pub(super) fn schema(&self) -> Value {
         let mut schema = match &self.kind {
-            Kind::Text | Kind::Duration(_) => json!({"type": "string"}),
+            Kind::Text | Kind::Person | Kind::NextClusters | Kind::Duration(_) => json!({"type": "string"}),
             Kind::Count(range) => {
                 json!({"type": "integer", "minimum": range.start(), "maximum": range.end()})
             }
@@ -308,6 +314,8 @@ impl Kind {
     fn wanted(&self) -> String {
         match self {
             Kind::Text => "a text".into(),
+            Kind::Person => "the name of a person".into(),
+            Kind::NextClusters => "a list of clusters; write prod-us,prod-ap".into(),
             Kind::Count(range) => format!("a number from {} to {}", range.start(), range.end()),
             Kind::Change => "a number; write 6, +2 or -1".into(),
             Kind::Duration(range) => {

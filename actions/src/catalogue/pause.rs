@@ -51,12 +51,12 @@ fn paused(value: Value) -> Value {
     json!({"spec": {"paused": value}})
 }
 
-fn field(subject: &Subject, equals: Value) -> Condition {
+fn field(subject: &LiveTarget, equals: Value) -> Condition {
     Condition::Field { object: subject.reference.clone(), pointer: "/spec/paused".into(), equals }
 }
 
 async fn plan_pause(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     if subject.is_paused() {
         return Err(PlanError::Nothing(format!("{} is paused", subject.words())));
     }
@@ -72,7 +72,7 @@ async fn plan_pause(context: PlanContext<'_>) -> Result<Plan> {
 }
 
 async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     if !subject.is_paused() {
         return Err(PlanError::Nothing(format!("{} is not paused", subject.words())));
     }

@@ -2,7 +2,7 @@
 
 use super::action::{PlanContext, PlanError};
 use super::hpa::wish;
-use super::workload::Subject;
+use super::workload::LiveTarget;
 use crate::autoscaler;
 use crate::autoscaler::{Floors, LoadForecast};
 use crate::cluster::Cluster;
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 /// Returns `None` if the request is about something else, or if there was no forecast.
 pub async fn drawing(cluster: &Cluster, request: &Request) -> Result<Option<Plot>, PlanError> {
     let Some(context) = proposal(cluster, request) else { return Ok(None) };
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     let found = autoscaler::outlook(cluster, &subject.reference, &subject.object, &wish(&context)).await?;
     Ok(found.map(|LoadForecast { series, forecast, request: each, .. }| Plot {
         title: format!("{}: cpu (cores), with the current and the proposed capacity", subject.words()),

@@ -29,11 +29,11 @@ impl Action for Restart {
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     subject.not_paused("restart")?;
     if subject.updates_on_delete() {
         return Err(PlanError::Invalid(format!(
-            "{} updates OnDelete: a restart reaches none of its pods; delete them one by one with delete-pod",
+            "{} has the update strategy OnDelete, so a restart replaces no pods; use delete-pod on each",
             subject.words()
         )));
     }
@@ -43,7 +43,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let change = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
     let mut draft = Draft::rollout(&subject, PatchKind::Merge, change).await?;
     if draft.blast.pods == 0 && draft.blast.of > 0 {
-        let why = format!("the partition of {} keeps all its pods as they are", subject.words());
+        let why = format!("the rolling update partition of {} excludes all pods", subject.words());
         return Err(PlanError::Invalid(why));
     }
     draft.summary = format!("restart {} ({})", subject.words(), pods(draft.blast.pods));

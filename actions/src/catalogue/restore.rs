@@ -1,7 +1,7 @@
 //! `restore` returns an object to a version that the inventory has stored.
 
 use super::{change::merge_patch, prelude::*};
-use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, Resource, SERVICES};
+use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, RbacResource, SERVICES};
 use crate::objects::configured;
 use crate::secret::find;
 use crate::watcher;
@@ -31,7 +31,7 @@ const DEFINITION: Definition = Definition {
     parameters: &[Parameter::after_target(
         "version",
         Kind::Count(1..=999_999),
-        "Its number, as `versions` lists it; without it, the last one that people approved",
+        "The version, as `versions` lists it; by default the last approved one",
     )
     .optional()],
     example: "restore deploy/checkout 14 -n shop -c prod-eu --why \"worked yesterday\"",
@@ -48,8 +48,8 @@ const DEFINITION: Definition = Definition {
                 CONFIG_MAPS,
                 AUTOSCALERS,
                 DISRUPTION_BUDGETS,
-                Resource("networking.k8s.io", "ingresses"),
-                Resource("networking.k8s.io", "networkpolicies"),
+                RbacResource("networking.k8s.io", "ingresses"),
+                RbacResource("networking.k8s.io", "networkpolicies"),
             ],
         ),
         (&[List], ROLLOUT),
@@ -69,7 +69,7 @@ impl Action for Restore {
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     let ledger = context.ledger.ok_or_else(|| PlanError::Invalid("versions need a database".into()))?;
     let number = match context.parameters["version"].as_u64() {
         Some(number) => number as u32,
@@ -105,7 +105,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 }
 
 /// Returns the last version that people approved. Fails if the object does not differ from it.
-async fn approved(context: &PlanContext<'_>, ledger: &Ledger, subject: &Subject) -> Result<u32> {
+async fn approved(context: &PlanContext<'_>, ledger: &Ledger, subject: &LiveTarget) -> Result<u32> {
     let Target { cluster, namespace, uid, .. } = subject.target.clone();
     let object = uid.and_then(|uid| uid.parse().ok());
     let filter = DriftFilter { clusters: vec![cluster], namespace, object };
@@ -116,10 +116,10 @@ async fn approved(context: &PlanContext<'_>, ledger: &Ledger, subject: &Subject)
     })
 }
 
-/// Returns an error after which a run tries again.
+/// Converts a database error to a temporary error, so that the run retries.
 fn late(context: &PlanContext<'_>, error: &LedgerError) -> PlanError {
     let (cluster, message) =
-        (context.cluster.name().to_string(), format!("cannot read its versions: {error}"));
+        (context.cluster.name().to_string(), format!("cannot read the stored versions: {error}"));
     ClusterError::Other { cluster, message }.into()
 }
 

@@ -39,7 +39,7 @@ impl Action for Rollback {
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     subject.not_paused("roll back")?;
     let revisions = revisions(&subject.cluster, &subject.object).await?;
     let current = canonical(subject.template());
@@ -56,7 +56,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let mut draft = Draft::rollout(&subject, PatchKind::Strategic, change).await?;
     if !is_in(&wanted.template, &canonical(&draft.after["spec"]["template"])) {
         return Err(PlanError::Invalid(format!(
-            "the cluster's dry run does not give exactly the pods of revision {}; set what differs with set-image or set-resources",
+            "a dry run shows that revision {} cannot be restored exactly; use set-image or set-resources",
             wanted.number
         )));
     }
@@ -87,7 +87,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 
 /// Returns the conditions for a rollback without a rollout: the containers have these images.
 /// Petrel does not compare the complete template, because it could contain secrets.
-fn images_are(subject: &Subject, after: &Value) -> Vec<Condition> {
+fn images_are(subject: &LiveTarget, after: &Value) -> Vec<Condition> {
     let containers = items(&after["spec"]["template"]["spec"]["containers"]).enumerate();
     containers
         .map(|(index, container)| Condition::Field {
@@ -114,7 +114,7 @@ fn is_in(wanted: &Value, after: &Value) -> bool {
 }
 
 /// Returns true if the controller has created a revision of the current template.
-fn is_observed(subject: &Subject) -> bool {
+fn is_observed(subject: &LiveTarget) -> bool {
     subject.object["status"]["observedGeneration"].as_i64()
         >= subject.object["metadata"]["generation"].as_i64()
 }
@@ -146,7 +146,7 @@ fn choose<'a>(
 }
 
 /// Counts pods that run an older template. A paused Deployment replaces them when it resumes.
-pub(super) async fn pods_of_other_templates(subject: &Subject) -> Result<u32, ClusterError> {
+pub(super) async fn pods_of_other_templates(subject: &LiveTarget) -> Result<u32, ClusterError> {
     let current = canonical(subject.template());
     let revisions = revisions(&subject.cluster, &subject.object).await?;
     let others = revisions.iter().filter(|revision| revision.template != current);

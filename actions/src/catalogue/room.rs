@@ -14,14 +14,14 @@ const MOST: u32 = 20_000;
 const PATIENCE: Duration = Duration::from_secs(4);
 /// Number of nodes whose pods are read at the same time.
 const AT_ONCE: usize = 8;
-/// The pods of this many nodes are read node by node, all others in one list.
+/// Petrel lists the pods of this many nodes separately, then all remaining pods in one call.
 const ONE_BY_ONE: usize = 32;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FreeCapacity {
     /// The nodes have room for at least this many more pods. Counting stops when there is enough.
     For(u32),
-    /// The room is unknown, for this reason.
+    /// The free capacity is unknown, for this reason.
     Unknown(String),
 }
 
@@ -88,7 +88,7 @@ where
     Ok(FreeCapacity::For(free.saturating_add(count(pod_spec, rest, &running))))
 }
 
-/// Returns why the room cannot be counted: rules between pods also decide where a pod can run.
+/// Returns why free capacity cannot be computed: the pod has affinity or topology spread rules.
 fn beyond_us(pod_spec: &Value) -> Option<&'static str> {
     let affinity = &pod_spec["affinity"];
     let required = "requiredDuringSchedulingIgnoredDuringExecution";

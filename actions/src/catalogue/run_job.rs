@@ -7,7 +7,7 @@ use crate::objects::{diff_new, text};
 use ledger::{PodChange, RequestId};
 use serde_json::Map;
 
-/// Maximum length of a Job's name. Pods have the name as a label, and labels are not longer.
+/// Maximum length of a Job's name. The name becomes a pod label, which has this limit.
 const LONGEST_NAME: usize = 63;
 /// Time limit in seconds for a Job without a deadline.
 const USUAL_S: u64 = 3600;
@@ -40,7 +40,7 @@ impl Action for RunJob {
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     let source = &subject.object;
     let name = job_name(&subject.reference.name, context.request);
     let object = ObjectRef::new("batch/v1", "Job", subject.reference.namespace.as_deref(), &name);
@@ -69,13 +69,13 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         Ok(running) => {
             let policy = text(source, "/spec/concurrencyPolicy");
             blast.notes.push(format!(
-                "it is already running ({}); this starts a second run{}",
+                "the job is already running ({}); this starts a second run{}",
                 running.join(", "),
                 if policy == "Forbid" { ", although its schedule forbids that" } else { "" }
             ));
         }
         Err(ClusterError::Forbidden { .. }) if !unless_running => {
-            blast.notes.push("Jobs cannot be listed, so it is unknown whether it is running now".into());
+            blast.notes.push("Jobs cannot be listed, so this job may already be running".into());
         }
         Err(error) => return Err(error.into()),
     }
@@ -129,8 +129,8 @@ fn from_cron_job(cron_job: &Value, name: &str) -> Value {
     if template["metadata"]["labels"].is_object() {
         metadata.insert("labels".into(), template["metadata"]["labels"].clone());
     }
-    // With a limit of 0, the controller of the CronJob would delete the finished Job before Petrel
-    // has read its result. So the Job gets no controller, and deletes itself.
+    // With a history limit of 0, the controller of the CronJob would delete the finished Job before
+    // Petrel has read its result. So the Job gets no controller, and deletes itself.
     let limits = ["successfulJobsHistoryLimit", "failedJobsHistoryLimit"];
     let is_kept = limits.iter().all(|limit| cron_job["spec"][*limit] != 0);
     // Leave out `blockOwnerDeletion`, which needs a permission for `cronjobs/finalizers`.

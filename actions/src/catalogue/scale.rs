@@ -73,7 +73,7 @@ fn wanted(replicas: &Value, now: u32, min: Option<u64>, max: Option<u64>) -> Res
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     let now = subject.replicas();
     let limit = |name: &str| context.parameters[name].as_u64();
     let wanted = wanted(&context.parameters["replicas"], now, limit("min"), limit("max"))
@@ -102,7 +102,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     temporary(context, draft.plan(context, &subject)?).await
 }
 
-async fn impact(subject: &Subject, now: u32, wanted: u32) -> Result<(Blast, Risk), ClusterError> {
+async fn impact(subject: &LiveTarget, now: u32, wanted: u32) -> Result<(Blast, Risk), ClusterError> {
     let change = if wanted > now { PodChange::Added } else { PodChange::Removed };
     let mut blast = Blast { pods: wanted.abs_diff(now), of: now, change, ..Blast::default() };
     let namespace = subject.reference.namespace.as_deref();
@@ -119,7 +119,7 @@ async fn impact(subject: &Subject, now: u32, wanted: u32) -> Result<(Blast, Risk
         risk_of_more(now, wanted, &room)
     };
     if wanted == 0 {
-        blast.notes.push("no replica is left, so requests to it fail".into());
+        blast.notes.push("no replica is left, so requests to the workload fail".into());
     }
     blast.notes.extend(autoscalers.unknown);
     for (name, least, most) in autoscalers.items {
@@ -135,7 +135,7 @@ async fn impact(subject: &Subject, now: u32, wanted: u32) -> Result<(Blast, Risk
         ));
     }
     if now > 0 && is_leap(now, wanted) {
-        blast.notes.push(format!("{wanted} is {} times as many as now", wanted / now));
+        blast.notes.push(format!("{wanted} replicas are {} times the current number", wanted / now));
     }
     Ok((blast, risk))
 }
@@ -151,7 +151,7 @@ fn shortage(room: &FreeCapacity, added: u32) -> Option<String> {
     }
 }
 
-/// Returns true if there are so many new pods that they may overload a service, such as a database.
+/// Returns true if the increase is large enough to overload a dependency, such as a database.
 fn is_leap(now: u32, wanted: u32) -> bool {
     wanted >= 20 && wanted / now.max(1) >= 5
 }

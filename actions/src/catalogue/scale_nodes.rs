@@ -27,7 +27,7 @@ const DEFINITION: Definition = Definition {
         Parameter::after_target(
             "nodes",
             Kind::Count(1..=MOST),
-            "How many; if left out, as many as the pods will need, with headroom",
+            "Number of nodes; by default as many as the pods will need, with headroom",
         )
         .optional(),
         Parameter::option("days", Kind::Count(1..=180), "How far the forecast looks ahead").or("30"),
@@ -49,7 +49,7 @@ impl Action for ScaleNodes {
 
 /// The object that sets the number of nodes in a pool.
 struct Keeper {
-    subject: Subject,
+    subject: LiveTarget,
     /// The desired number of nodes in the pool.
     wanted: u32,
     /// JSON pointers to the number of existing nodes in the object's status.
@@ -65,7 +65,7 @@ impl Keeper {
         if context.target.kind == POOL {
             return Keeper::configured(context).await;
         }
-        let subject = Subject::read(context).await?;
+        let subject = LiveTarget::read(context).await?;
         if let Some(bounds) = autoscaled(&subject.object) {
             let why = format!(
                 "the Cluster Autoscaler keeps {} within {bounds} nodes; change these bounds instead",
@@ -108,8 +108,12 @@ impl Keeper {
             let why = format!("no node belongs to a pool {}; `nodes forecast` lists the pools", config.name);
             return Err(PlanError::Invalid(why));
         }
-        let subject =
-            Subject { cluster: cluster.clone(), object, reference, target: Target { uid, ..target.clone() } };
+        let subject = LiveTarget {
+            cluster: cluster.clone(),
+            object,
+            reference,
+            target: Target { uid, ..target.clone() },
+        };
         let there = vec![config.ready.clone()];
         Ok(Keeper { wanted: wanted as u32, there, names, config: Some(config.clone()), subject })
     }
@@ -168,9 +172,9 @@ fn blast(need: &NodesNeeded, now: u32, wanted: u32, days: u64) -> Blast {
     facts.extend(need.facts.clone());
     let mut blast = Blast { facts, ..Blast::default() };
     if wanted < now {
-        blast.notes.push(format!("{} nodes are drained and removed; their pods move", now - wanted));
+        blast.notes.push(format!("drains and removes {} of {now} nodes; their pods move", now - wanted));
     } else if wanted < need.then {
-        blast.notes.push("that is fewer than will be needed".to_string());
+        blast.notes.push("the forecast needs more nodes than this".to_string());
     }
     blast
 }
@@ -194,7 +198,7 @@ async fn nodes_of(cluster: &Cluster, namespace: &str, name: &str) -> Result<Vec<
     let nodes: Vec<String> = nodes.filter(|name| !name.is_empty()).collect();
     if nodes.is_empty() {
         return Err(PlanError::Invalid(format!(
-            "none of the Machines of MachineDeployment {name} is a node of this cluster; name the cluster whose nodes they are"
+            "MachineDeployment {name} has no nodes in this cluster; name the cluster that its nodes belong to"
         )));
     }
     Ok(nodes)

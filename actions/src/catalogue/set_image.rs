@@ -74,7 +74,7 @@ fn is_image(image: &str) -> bool {
         })
 }
 
-/// Returns true if the reference can mean another image tomorrow.
+/// Returns true if the reference can point to another image later.
 /// References without a digest, and with the tag `latest` or no tag, can change.
 fn floats(image: &str) -> bool {
     let last = image.rsplit('/').next().unwrap_or(image);
@@ -82,7 +82,7 @@ fn floats(image: &str) -> bool {
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     let mut lists = Map::new();
     let mut fields = Vec::new();
     let mut words = Vec::new();
@@ -103,7 +103,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         }
     }
     if words.is_empty() {
-        return Err(PlanError::Nothing(format!("{} runs these images", subject.words())));
+        return Err(PlanError::Nothing(format!("{} already runs these images", subject.words())));
     }
     let change = json!({"spec": {"template": {"spec": lists}}});
     let mut draft = Draft::rollout(&subject, PatchKind::Strategic, change).await?;
@@ -123,7 +123,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 
 /// Returns the container, its index, and the name of its list (`containers` or `initContainers`).
 pub(super) fn find_container<'a>(
-    subject: &'a Subject,
+    subject: &'a LiveTarget,
     name: &str,
 ) -> Result<(&'static str, usize, &'a Value)> {
     let mut known = Vec::new();

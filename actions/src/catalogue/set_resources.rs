@@ -19,8 +19,8 @@ const DEFINITION: Definition = Definition {
     },
     parameters: &[
         Parameter::option("container", Kind::Text, "Which container; needed if there are several"),
-        Parameter::option("requests", AMOUNTS, "What it is guaranteed: cpu=250m,memory=128Mi"),
-        Parameter::option("limits", AMOUNTS, "What it may use at most: memory=256Mi"),
+        Parameter::option("requests", AMOUNTS, "Guaranteed resources: cpu=250m,memory=128Mi"),
+        Parameter::option("limits", AMOUNTS, "Maximum resources: memory=256Mi"),
         TEMPORARY,
     ],
     example: "set-resources deploy/checkout --container app --requests cpu=250m,memory=256Mi --limits memory=512Mi -n shop -c prod-eu --why \"out of memory at night\"",
@@ -81,7 +81,7 @@ fn check(resource: &str, quantity: &str) -> Result<Quantity, String> {
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     let container = match context.parameters["container"].as_str() {
         Some(name) => name.to_string(),
         None => only_container(&subject)?,
@@ -108,7 +108,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     if words.is_empty() {
         return Err(PlanError::Nothing(format!(
-            "container {container} of {} has these resources",
+            "container {container} of {} already has these resources",
             subject.words()
         )));
     }
@@ -138,7 +138,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     temporary(context, draft.plan(context, &subject)?).await
 }
 
-fn only_container(subject: &Subject) -> Result<String> {
+fn only_container(subject: &LiveTarget) -> Result<String> {
     let containers = items(&subject.template()["spec"]["containers"]);
     let names: Vec<&str> = containers.filter_map(|container| container["name"].as_str()).collect();
     match names.as_slice() {

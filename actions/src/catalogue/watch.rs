@@ -3,7 +3,7 @@
 use super::action::PlanError;
 use super::hpa::wish;
 use super::proposed;
-use super::workload::Subject;
+use super::workload::LiveTarget;
 use crate::autoscaler;
 use crate::autoscaler::{FLOORS, Floors, LoadForecast, ready_after};
 use crate::cluster::{Cluster, ClusterError};
@@ -11,7 +11,7 @@ use crate::json::has_condition;
 use crate::metric::Range;
 use crate::objects::{pods_of, text};
 use forecast::capacity::Relation;
-use forecast::capacity::watch::{Bounds, Record, compare, foreseen};
+use forecast::capacity::watch::{Bounds, WatchRecord, compare, foreseen};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, Request};
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ const STEPS: u32 = 60;
 const SHORTEST: Duration = Duration::from_secs(5);
 
 /// An applied `hpa propose` request, with its forecast.
-pub struct Watch {
+pub struct AppliedProposal {
     workload: ObjectRef,
     object: Value,
     /// Name of the metric that measures the load.
@@ -44,7 +44,7 @@ pub struct Watch {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct WatchResult {
     /// How the measured load compares with the forecast.
-    pub record: Record,
+    pub record: WatchRecord,
     /// A step of the approved schedule that must be applied now.
     pub due: Option<Due>,
 }
@@ -57,22 +57,22 @@ pub struct Due {
     pub is_last: bool,
 }
 
-impl Watch {
+impl AppliedProposal {
     /// Returns `None` if the request proposed no autoscaler, or if there was no forecast.
-    pub async fn begin(cluster: &Cluster, request: &Request) -> Result<Option<Watch>, PlanError> {
+    pub async fn begin(cluster: &Cluster, request: &Request) -> Result<Option<AppliedProposal>, PlanError> {
         let (Some(context), Some(wanted)) =
             (proposed::proposal(cluster, request), proposed::wanted_spec(request))
         else {
             return Ok(None);
         };
-        let subject = Subject::read(&context).await?;
+        let subject = LiveTarget::read(&context).await?;
         let wish = wish(&context);
         let found = autoscaler::outlook(cluster, &subject.reference, &subject.object, &wish).await?;
         let Some(LoadForecast { series, forecast, relation, request: size }) = found else { return Ok(None) };
         let (Some(step), Some(first)) = (series.step(), series.time_at(series.values().len())) else {
             return Ok(None);
         };
-        Ok(Some(Watch {
+        Ok(Some(AppliedProposal {
             workload: subject.reference.clone(),
             object: subject.object.clone(),
             metric: wish.load.unwrap_or_else(|| autoscaler::RESOURCE.into()),
@@ -121,12 +121,12 @@ impl Watch {
         let came = of(&|moment| at(&load, moment) * self.relation.per_load);
         let carries = (self.size * self.busy(bounds) - self.relation.idle).max(0.0);
         let held = of(&|moment| at(&ready, moment) * carries);
-        let record = Record { slowest_start, ..compare(&expected, &came, &held, step) };
+        let record = WatchRecord { slowest_start, ..compare(&expected, &came, &held, step) };
         Ok(Some(WatchResult { record, due }))
     }
 
     /// Returns the CPU usage that counts as a shortage, as a fraction of the requests.
-    /// An autoscaler with a high target keeps the usage near this target, which is no shortage.
+    /// An autoscaler with a high target keeps the usage near this target, which is not a shortage.
     pub fn busy(&self, bounds: &Bounds) -> f64 {
         let target = self.wanted["metrics"][0]["resource"]["target"]["averageUtilization"].as_f64();
         bounds.cpu.max(target.unwrap_or(0.0) / 100.0 + 0.1)

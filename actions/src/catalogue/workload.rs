@@ -2,8 +2,8 @@
 
 use super::action::{PlanContext, PlanError};
 use crate::cluster::{
-    CONTROLLER_REVISIONS, Cluster, ClusterError, DISRUPTION_BUDGETS, NODES, PODS, REPLICA_SETS, Readable,
-    Resource,
+    CONTROLLER_REVISIONS, Cluster, ClusterError, DISRUPTION_BUDGETS, NODES, PODS, REPLICA_SETS, RbacResource,
+    Readable,
 };
 use crate::objects::{Selector, pods_of, text};
 use crate::{cluster, host};
@@ -11,7 +11,7 @@ use ledger::{Blast, Condition, ObjectRef, PatchKind, Plan, Target};
 use serde_json::Value;
 
 /// The kinds that Petrel lists to plan and watch a rollout.
-pub const ROLLOUT: &[Resource] = &[PODS, NODES, REPLICA_SETS, CONTROLLER_REVISIONS, DISRUPTION_BUDGETS];
+pub const ROLLOUT: &[RbacResource] = &[PODS, NODES, REPLICA_SETS, CONTROLLER_REVISIONS, DISRUPTION_BUDGETS];
 /// Maximum number of objects of one kind that are read in a namespace.
 const MOST: u32 = 5_000;
 /// Default of `progressDeadlineSeconds` in Deployments.
@@ -19,7 +19,7 @@ const USUAL_PROGRESS_S: u32 = 600;
 const LONGEST_VERIFY_S: u32 = 2 * 3600;
 
 /// The target of an action, as planning has read it.
-pub struct Subject {
+pub struct LiveTarget {
     pub cluster: Cluster,
     pub object: Value,
     /// Reference with the uid. Machines outside of the cluster have none.
@@ -28,8 +28,8 @@ pub struct Subject {
     pub target: Target,
 }
 
-impl Subject {
-    pub async fn read(context: &PlanContext<'_>) -> Result<Subject, PlanError> {
+impl LiveTarget {
+    pub async fn read(context: &PlanContext<'_>) -> Result<LiveTarget, PlanError> {
         let target = context.target;
         let kind = cluster::by_word(&target.kind).ok_or_else(|| {
             PlanError::Invalid(format!("{} is not a kind that can be changed here", target.kind))
@@ -52,7 +52,7 @@ impl Subject {
         };
         reference.uid = object["metadata"]["uid"].as_str().map(String::from);
         let target = Target { kind: kind.kind.into(), uid: reference.uid.clone(), ..target.clone() };
-        Ok(Subject { cluster: context.cluster.clone(), object, reference, target })
+        Ok(LiveTarget { cluster: context.cluster.clone(), object, reference, target })
     }
 
     /// Returns kind and name: `Deployment checkout`.
@@ -147,9 +147,10 @@ impl Subject {
         if self.is_paused() {
             blast.notes.push(format!("{} is paused: its pods change only when it is resumed", self.words()));
         } else if self.updates_on_delete() {
-            blast
-                .notes
-                .push(format!("{} updates OnDelete: each pod changes only when it is deleted", self.words()));
+            blast.notes.push(format!(
+                "{} uses OnDelete updates: a pod changes only when it is deleted",
+                self.words()
+            ));
         }
         if let Some(partition) = self.object["spec"]["updateStrategy"]["rollingUpdate"]["partition"]
             .as_u64()
@@ -177,7 +178,7 @@ impl Subject {
         }
     }
 
-    /// Returns the conditions after a change of the pod template.
+    /// Returns the conditions to verify after a change of the pod template.
     /// If the change starts no rollout, returns `fields`.
     pub fn rollout_conditions(&self, fields: Vec<Condition>) -> Vec<Condition> {
         if self.is_paused() || self.updates_on_delete() {
@@ -205,14 +206,17 @@ impl Subject {
     }
 }
 
-pub struct Budgets(Readable);
+pub struct DisruptionBudgets(Readable);
 
-pub async fn budgets(cluster: &Cluster, namespace: Option<&str>) -> Result<Budgets, ClusterError> {
+pub async fn budgets(cluster: &Cluster, namespace: Option<&str>) -> Result<DisruptionBudgets, ClusterError> {
     let kind = "PodDisruptionBudget";
-    cluster.list_readable("disruption budgets", "policy/v1", kind, namespace, MOST).await.map(Budgets)
+    cluster
+        .list_readable("disruption budgets", "policy/v1", kind, namespace, MOST)
+        .await
+        .map(DisruptionBudgets)
 }
 
-impl Budgets {
+impl DisruptionBudgets {
     /// Adds the disruption budgets that select these pods, with notes about budgets at their limit.
     /// Rollouts, scaling and deletions use this function, because they ignore disruption budgets.
     pub fn on(&self, pods: &[Value], blast: &mut Blast) {
@@ -233,12 +237,12 @@ impl Budgets {
         blast.notes.extend(self.0.unknown.clone());
         match self.of(pods).filter(|(_, allowed)| *allowed == 0).count() {
             0 => {}
-            1 => blast
+            1 => {
+                blast.notes.push("1 disruption budget blocks evictions now, so its pods have to wait".into())
+            }
+            full => blast
                 .notes
-                .push("1 disruption budget allows no disruption now, so its pods stay until it does".into()),
-            full => blast.notes.push(format!(
-                "{full} disruption budgets allow no disruption now, so their pods stay until they do"
-            )),
+                .push(format!("{full} disruption budgets block evictions now, so their pods have to wait")),
         }
         if self.of(pods).next().is_some() {
             blast.budgets.push("respected".into());

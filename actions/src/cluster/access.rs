@@ -1,6 +1,6 @@
 //! Kubernetes permissions: those that Petrel needs, and those that its credentials have.
 
-use super::call::Call;
+use super::call::ApiCall;
 use super::error::ClusterError;
 use super::kind::KINDS;
 use super::registry::Cluster;
@@ -36,51 +36,52 @@ impl fmt::Display for Verb {
 
 /// API group and resource, as in RBAC rules: `("apps", "deployments")`, `("", "pods/log")`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Resource(pub &'static str, pub &'static str);
+pub struct RbacResource(pub &'static str, pub &'static str);
 
-pub const DEPLOYMENTS: Resource = Resource("apps", "deployments");
-pub const STATEFUL_SETS: Resource = Resource("apps", "statefulsets");
-pub const DAEMON_SETS: Resource = Resource("apps", "daemonsets");
-pub const REPLICA_SETS: Resource = Resource("apps", "replicasets");
-pub const CONTROLLER_REVISIONS: Resource = Resource("apps", "controllerrevisions");
-pub const JOBS: Resource = Resource("batch", "jobs");
-pub const CRON_JOBS: Resource = Resource("batch", "cronjobs");
-pub const PODS: Resource = Resource("", "pods");
-pub const POD_LOGS: Resource = Resource("", "pods/log");
-pub const POD_EXEC: Resource = Resource("", "pods/exec");
-pub const POD_EVICTIONS: Resource = Resource("", "pods/eviction");
-pub const NODES: Resource = Resource("", "nodes");
-pub const CSI_NODES: Resource = Resource("storage.k8s.io", "csinodes");
-pub const NAMESPACES: Resource = Resource("", "namespaces");
-pub const SERVICES: Resource = Resource("", "services");
-pub const CONFIG_MAPS: Resource = Resource("", "configmaps");
-pub const EVENTS: Resource = Resource("", "events");
-pub const AUTOSCALERS: Resource = Resource("autoscaling", "horizontalpodautoscalers");
-pub const DISRUPTION_BUDGETS: Resource = Resource("policy", "poddisruptionbudgets");
-pub const POD_METRICS: Resource = Resource("metrics.k8s.io", "pods");
-pub const NODE_METRICS: Resource = Resource("metrics.k8s.io", "nodes");
-pub const WEBHOOKS: Resource = Resource("admissionregistration.k8s.io", "validatingwebhookconfigurations");
-pub const VIRTUAL_SERVICES: Resource = Resource("networking.istio.io", "virtualservices");
-pub const MACHINE_DEPLOYMENTS: Resource = Resource("cluster.x-k8s.io", "machinedeployments");
-pub const MACHINES: Resource = Resource("cluster.x-k8s.io", "machines");
+pub const DEPLOYMENTS: RbacResource = RbacResource("apps", "deployments");
+pub const STATEFUL_SETS: RbacResource = RbacResource("apps", "statefulsets");
+pub const DAEMON_SETS: RbacResource = RbacResource("apps", "daemonsets");
+pub const REPLICA_SETS: RbacResource = RbacResource("apps", "replicasets");
+pub const CONTROLLER_REVISIONS: RbacResource = RbacResource("apps", "controllerrevisions");
+pub const JOBS: RbacResource = RbacResource("batch", "jobs");
+pub const CRON_JOBS: RbacResource = RbacResource("batch", "cronjobs");
+pub const PODS: RbacResource = RbacResource("", "pods");
+pub const POD_LOGS: RbacResource = RbacResource("", "pods/log");
+pub const POD_EXEC: RbacResource = RbacResource("", "pods/exec");
+pub const POD_EVICTIONS: RbacResource = RbacResource("", "pods/eviction");
+pub const NODES: RbacResource = RbacResource("", "nodes");
+pub const CSI_NODES: RbacResource = RbacResource("storage.k8s.io", "csinodes");
+pub const NAMESPACES: RbacResource = RbacResource("", "namespaces");
+pub const SERVICES: RbacResource = RbacResource("", "services");
+pub const CONFIG_MAPS: RbacResource = RbacResource("", "configmaps");
+pub const EVENTS: RbacResource = RbacResource("", "events");
+pub const AUTOSCALERS: RbacResource = RbacResource("autoscaling", "horizontalpodautoscalers");
+pub const DISRUPTION_BUDGETS: RbacResource = RbacResource("policy", "poddisruptionbudgets");
+pub const POD_METRICS: RbacResource = RbacResource("metrics.k8s.io", "pods");
+pub const NODE_METRICS: RbacResource = RbacResource("metrics.k8s.io", "nodes");
+pub const WEBHOOKS: RbacResource =
+    RbacResource("admissionregistration.k8s.io", "validatingwebhookconfigurations");
+pub const VIRTUAL_SERVICES: RbacResource = RbacResource("networking.istio.io", "virtualservices");
+pub const MACHINE_DEPLOYMENTS: RbacResource = RbacResource("cluster.x-k8s.io", "machinedeployments");
+pub const MACHINES: RbacResource = RbacResource("cluster.x-k8s.io", "machines");
 
 /// Permission for one verb on one resource in all namespaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Right {
-    pub resource: Resource,
+    pub resource: RbacResource,
     pub verb: Verb,
 }
 
 /// Formats a permission as `patch deployments.apps` or `get pods/log`.
 impl fmt::Display for Right {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Resource(group, name) = self.resource;
+        let RbacResource(group, name) = self.resource;
         let dot = if group.is_empty() { "" } else { "." };
         write!(f, "{} {name}{dot}{group}", self.verb)
     }
 }
 
-pub fn may<const V: usize, const R: usize>(verbs: [Verb; V], resources: [Resource; R]) -> Vec<Right> {
+pub fn may<const V: usize, const R: usize>(verbs: [Verb; V], resources: [RbacResource; R]) -> Vec<Right> {
     resources.into_iter().flat_map(|resource| verbs.map(|verb| Right { resource, verb })).collect()
 }
 
@@ -89,7 +90,7 @@ pub fn may<const V: usize, const R: usize>(verbs: [Verb; V], resources: [Resourc
 pub fn may_read_all() -> Vec<Right> {
     let kinds =
         KINDS.iter().filter(|kind| kind.kind != "Secret" && !kind.api_version.starts_with("metrics."));
-    let resources = kinds.map(|kind| Resource(kind.group(), kind.plural));
+    let resources = kinds.map(|kind| RbacResource(kind.group(), kind.plural));
     resources.flat_map(|resource| may([Verb::Get, Verb::List], [resource])).collect()
 }
 
@@ -121,7 +122,7 @@ impl Cluster {
 
     /// Asks for one permission. `object` is the name of one object, `None` means all objects.
     pub(super) async fn may(&self, right: Right, object: Option<&str>) -> Result<bool, ClusterError> {
-        let Resource(group, name) = right.resource;
+        let RbacResource(group, name) = right.resource;
         let (resource, subresource) = name.split_once('/').unwrap_or((name, ""));
         let mut asked = json!({
             "verb": right.verb.to_string(), "group": group, "resource": resource, "subresource": subresource,
@@ -141,7 +142,8 @@ impl Cluster {
         let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews".into();
         let (method, body) = (Method::POST, Some(("application/json", &review)));
         // A SelfSubjectAccessReview is not stored, so this call does not count as a write.
-        let answer = self.json(Call { method, body, ..self.reading(path, "what we may do") }).await?;
+        let answer =
+            self.json(ApiCall { method, body, ..self.reading(path, "the permission check") }).await?;
         Ok(answer["status"]["allowed"] == true)
     }
 }

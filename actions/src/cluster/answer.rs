@@ -33,7 +33,7 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
         }
         403 if message.contains(" cannot impersonate resource ") => ClusterError::Forbidden {
             message: format!(
-                "Petrel has no right to act in your name there. Ask its administrators to apply the role that \
+                "Petrel may not impersonate you. Ask the cluster's administrators to apply the role that \
                  `petrel rbac {cluster}` prints ({message})"
             ),
         },
@@ -53,10 +53,10 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
     }
 }
 
-/// Removes the copies of whole objects from an error. After a patch with a wrong type, the API
-/// server quotes the patched object, also the data of a Secret.
+/// Removes the copies of whole objects from an error. If a patched field has the wrong type, the
+/// API server quotes the whole object, including the data of a Secret.
 pub fn without_objects(message: &str) -> String {
-    /// A quoted value with more characters than this is more than one wrong field.
+    /// A quoted value with more characters than this counts as a whole object, not a field.
     const LONGEST: usize = 200;
     // A diff of the whole pod follows the first line.
     let lines = message.split_once('\n').filter(|_| message.contains("pod updates may not"));
@@ -64,7 +64,7 @@ pub fn without_objects(message: &str) -> String {
     for (at, label) in message.match_indices("Invalid value: ") {
         let (before, value) = message.split_at(at + label.len());
         let is_structure = value.split(": ").next().is_some_and(|start| start.contains(['{', '[']));
-        // The object can contain any text, so only the last possible end is safe.
+        // The quoted object can contain any text, so cut at the last closing bracket.
         let ends =
             ["}: ", "]: ", "}\": ", "]\": "].iter().filter_map(|end| Some(value.rfind(end)? + end.len()));
         let end = ends.max().unwrap_or(value.len());

@@ -18,7 +18,7 @@ pub(super) const USER_AGENT: &str = concat!("petrel/", env!("CARGO_PKG_VERSION")
 /// The usual media type of responses.
 pub(super) const JSON: &str = "application/json, */*";
 
-pub(super) struct Call<'a> {
+pub(super) struct ApiCall<'a> {
     pub method: http::Method,
     pub path: String,
     /// The accepted media type of the response.
@@ -39,13 +39,13 @@ impl Cluster {
 
     /// Sends a GET request that returns JSON of this media type.
     pub(super) async fn read_as(&self, accept: &'static str, path: String, what: &str) -> Result<Value> {
-        self.json(Call { accept, ..self.reading(path, what) }).await
+        self.json(ApiCall { accept, ..self.reading(path, what) }).await
     }
 
     /// Returns a GET request. Callers change its fields for other requests.
-    pub(super) fn reading<'a>(&self, path: String, what: &'a str) -> Call<'a> {
+    pub(super) fn reading<'a>(&self, path: String, what: &'a str) -> ApiCall<'a> {
         let (method, timeout) = (http::Method::GET, self.timeout());
-        Call { method, path, accept: JSON, what, body: None, writes: false, timeout }
+        ApiCall { method, path, accept: JSON, what, body: None, writes: false, timeout }
     }
 
     /// Returns an error without information about the outcome of a write.
@@ -60,17 +60,17 @@ impl Cluster {
 
     /// Sends a call, and parses the response as JSON.
     /// If the response to a write is not valid JSON, the error says that its outcome is unknown.
-    pub(super) async fn json(&self, call: Call<'_>) -> Result<Value> {
+    pub(super) async fn json(&self, call: ApiCall<'_>) -> Result<Value> {
         let writes = call.writes;
         let text = self.call(call).await?;
         serde_json::from_slice(&text).map_err(|error| {
-            let why = format!("its answer is not JSON: {error}");
+            let why = format!("the answer is not JSON: {error}");
             if writes { self.unreachable(why) } else { self.other(why) }
         })
     }
 
     /// Sends a call and returns the body of a 2xx response.
-    pub(super) async fn call(&self, call: Call<'_>) -> Result<Vec<u8>> {
+    pub(super) async fn call(&self, call: ApiCall<'_>) -> Result<Vec<u8>> {
         let template = path::template(&call.path);
         let span = tracing::debug_span!(
             "call", otel.name = %format_args!("{} {template}", call.method), otel.kind = "client",
@@ -80,7 +80,7 @@ impl Cluster {
         async { self.exchange(call).await.inspect_err(|_| trace::failed()) }.instrument(span).await
     }
 
-    async fn exchange(&self, call: Call<'_>) -> Result<Vec<u8>> {
+    async fn exchange(&self, call: ApiCall<'_>) -> Result<Vec<u8>> {
         let (_turn, client) = self.ready(call.timeout).await?;
         let mut request = self
             .in_the_name_of_user(http::Request::builder())

@@ -30,11 +30,12 @@ pub struct ClusterConfig {
     /// Timeout of one call, in seconds. Watches and logs have their own timeouts.
     #[serde(default = "ten")]
     pub timeout_s: u64,
-    /// Petrel creates incidents for problems of pods and nodes in this cluster.
+    /// If true, Petrel creates incidents for problems of pods and nodes in this cluster.
     /// The inventory is filled even if this is false.
     #[serde(default)]
     pub watch: bool,
-    /// People's queries and requests use their own Kubernetes identity, through impersonation.
+    /// If true, people's queries and requests use their own Kubernetes identity, through
+    /// impersonation.
     /// The RBAC rules of each person apply, and the cluster's audit log names the person.
     /// Machines, watches, verification and undo always use Petrel's account.
     #[serde(default)]

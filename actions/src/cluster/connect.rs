@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 /// Seconds after which an API server ends a watch, and the watcher starts the next one.
-/// If a watch does not end in time, its connection is dead. Only this shows it, so keep it short.
+/// Keep this short: Petrel detects a dead connection only when a watch does not end in time.
 pub(crate) const WATCH_S: u32 = 60;
 /// Timeout for data on a watcher's connection.
 const SILENCE: Duration = Duration::from_secs(WATCH_S as u64 + 10);
@@ -151,8 +151,8 @@ fn connect(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle) 
     Ok(client.with_valid_until(valid_until))
 }
 
-/// Runs the credentials plugin of a kubeconfig, and replaces it by the credentials that it prints.
-/// Returns when they expire.
+/// Runs the credentials plugin of a kubeconfig, and uses its output as the credentials.
+/// Returns their expiry time.
 /// kube can run plugins too, but has no time limit.
 /// If a plugin hangs, each call would start another one.
 async fn sign_in(auth: &mut AuthInfo, takes: Duration) -> Result<Option<Timestamp>, String> {
@@ -199,7 +199,7 @@ async fn sign_in(auth: &mut AuthInfo, takes: Duration) -> Result<Option<Timestam
 
 fn read(config: &ClusterConfig, runtime: &Handle) -> Result<Config, String> {
     let mut kube = match (&config.kubeconfig, &config.server) {
-        (Some(_), Some(_)) => return Err("it has both a kubeconfig and a server; keep one of them".into()),
+        (Some(_), Some(_)) => return Err("both kubeconfig and server are set; remove one of them".into()),
         (Some(file), None) => {
             let text = Kubeconfig::read_from(file)
                 .map_err(|error| format!("cannot read kubeconfig {}: {}", file.display(), chain(&error)))?;
@@ -210,7 +210,8 @@ fn read(config: &ClusterConfig, runtime: &Handle) -> Result<Config, String> {
             let mut kube = runtime
                 .block_on(Config::from_custom_kubeconfig(text, &options))
                 .map_err(|error| format!("cannot use kubeconfig {}: {}", file.display(), chain(&error)))?;
-            // kube uses HTTPS_PROXY, but compares NO_PROXY with the address of the proxy.
+            // Apply NO_PROXY here, because kube compares it with the proxy's address, not the
+            // cluster's.
             if !has_proxy && Matcher::from_env().intercept(&kube.cluster_url).is_none() {
                 kube.proxy_url = None;
             }
@@ -232,7 +233,7 @@ fn read(config: &ClusterConfig, runtime: &Handle) -> Result<Config, String> {
             kube
         }
         (None, None) => Config::incluster().map_err(|error| {
-            format!("not in a cluster: {}; give it a kubeconfig or a server", chain(&error))
+            format!("Petrel is not in a cluster: {}; set kubeconfig or server in [[cluster]]", chain(&error))
         })?,
     };
     if kube.cluster_url.scheme_str() == Some("http") && kube.root_cert.is_none() {

@@ -1,7 +1,7 @@
 //! Finds the API path of a kind that runbooks name, such as `KafkaNodePool.kafka.strimzi.io`.
 
 use super::error::{ClusterError, Result};
-use super::kind::{KINDS, Kind};
+use super::kind::{BuiltInKind, KINDS};
 use super::path;
 use super::path::is_dns_subdomain;
 use super::registry::Cluster;
@@ -48,14 +48,14 @@ impl Cluster {
     /// Finds a kind by its name and group. Built-in kinds need no group.
     pub async fn kind_of(&self, kind: &str) -> Result<Discovered> {
         let (name, group) = kind.split_once('.').unwrap_or((kind, ""));
-        let is_it = |known: &&Kind| known.kind == name && (group.is_empty() || known.group() == group);
+        let is_it = |known: &&BuiltInKind| known.kind == name && (group.is_empty() || known.group() == group);
         if let Some(known) = KINDS.iter().find(is_it) {
             let (api_version, kind) = (known.api_version.into(), known.kind.into());
             return Ok(Discovered { api_version, kind, namespaced: known.namespaced });
         }
         if !is_dns_subdomain(group) {
             return Err(ClusterError::Invalid {
-                message: format!("'{}' is not a kind with its group", kind.escape_debug()),
+                message: format!("'{}' is not a valid kind; write Kind.group", kind.escape_debug()),
             });
         }
         let what = format!("kind {kind}");

@@ -1,6 +1,6 @@
 //! Evictions, which are deletions of pods that respect disruption budgets.
 
-use super::call::Call;
+use super::call::ApiCall;
 use super::error::{ClusterError, Result};
 use super::path;
 use super::registry::Cluster;
@@ -22,6 +22,6 @@ impl Cluster {
         let path = format!("/api/v1/namespaces/{namespace}/pods/{name}/eviction");
         let (method, body) = (Method::POST, Some(("application/json", &body)));
         let what = format!("Pod {name}");
-        self.call(Call { method, body, writes: true, ..self.reading(path, &what) }).await.map(drop)
+        self.call(ApiCall { method, body, writes: true, ..self.reading(path, &what) }).await.map(drop)
     }
 }

@@ -20,7 +20,7 @@ const STATUS: u8 = 3;
 
 /// Limits for a command in a container or on a host.
 #[derive(Clone, Copy, Debug)]
-pub struct Bounds {
+pub struct ExecLimits {
     /// Maximum run time of a command.
     /// After this time, Petrel stops waiting. The Kubernetes API cannot stop the command itself.
     pub takes: Duration,
@@ -66,7 +66,7 @@ impl Cluster {
         pod: &ObjectRef,
         container: Option<&str>,
         command: &[String],
-        bounds: Bounds,
+        bounds: ExecLimits,
     ) -> Result<Executed> {
         let mut pairs: Vec<(&str, String)> = command.iter().map(|word| ("command", word.clone())).collect();
         pairs.extend(container.map(|name| ("container", name.to_string())));
@@ -105,7 +105,7 @@ impl Cluster {
 enum Broken {
     /// The command did not run, or printed too much.
     Refused(String),
-    /// The connection ended before the command did.
+    /// The connection closed before the command finished.
     Lost(String),
 }
 
@@ -132,13 +132,13 @@ async fn read(connection: Connection, prints: usize) -> Result<Executed, Broken>
             return Err(Broken::Refused(format!("the command printed more than {prints} bytes")));
         }
     }
-    Err(Broken::Lost("the connection ended before the command".into()))
+    Err(Broken::Lost("the connection closed before the command finished".into()))
 }
 
 /// Returns the exit code from a `Status`, or why the command did not run.
 fn ended(status: &[u8]) -> Result<i32, String> {
-    let status: Value =
-        serde_json::from_slice(status).map_err(|error| format!("cannot read its exit status: {error}"))?;
+    let status: Value = serde_json::from_slice(status)
+        .map_err(|error| format!("cannot read the command's exit status: {error}"))?;
     if status["status"] == "Success" {
         return Ok(0);
     }

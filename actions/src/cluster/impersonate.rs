@@ -1,7 +1,7 @@
 //! Calls with the Kubernetes identity of a person.
 //! The person's own RBAC applies, and the cluster's audit log names the person.
 
-use super::access::{Resource, Right, Verb};
+use super::access::{RbacResource, Right, Verb};
 use super::error::ClusterError;
 use super::registry::Cluster;
 use super::user::{KubernetesUser, names_of};
@@ -41,7 +41,7 @@ impl Cluster {
         let [names, groups] = names_of(users);
         let mut refused = Vec::new();
         for (resource, what, names) in [("users", "user", names), ("groups", "group", groups)] {
-            let right = Right { resource: Resource("", resource), verb: Verb::Impersonate };
+            let right = Right { resource: RbacResource("", resource), verb: Verb::Impersonate };
             if self.may(right, None).await? {
                 continue;
             }

@@ -18,7 +18,7 @@ pub const CLUSTER_API: &str = "cluster.x-k8s.io";
 
 /// A kind whose API path is known without discovery.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Kind {
+pub struct BuiltInKind {
     /// The API version, for example `apps/v1`.
     pub api_version: &'static str,
     pub kind: &'static str,
@@ -29,7 +29,7 @@ pub struct Kind {
     pub short: &'static [&'static str],
 }
 
-impl Kind {
+impl BuiltInKind {
     /// Returns the API group, for example `apps`. Returns an empty text for the core group.
     pub fn group(&self) -> &'static str {
         self.api_version.split_once('/').map_or("", |(group, _)| group)
@@ -42,12 +42,12 @@ const fn kind(
     plural: &'static str,
     namespaced: bool,
     short: &'static [&'static str],
-) -> Kind {
-    Kind { api_version, kind, plural, namespaced, short }
+) -> BuiltInKind {
+    BuiltInKind { api_version, kind, plural, namespaced, short }
 }
 
 /// All kinds that need no discovery, most used first.
-pub static KINDS: &[Kind] = &[
+pub static KINDS: &[BuiltInKind] = &[
     kind("apps/v1", "Deployment", "deployments", true, &["deploy"]),
     kind("apps/v1", "StatefulSet", "statefulsets", true, &["sts"]),
     kind("apps/v1", "DaemonSet", "daemonsets", true, &["ds"]),
@@ -96,18 +96,18 @@ pub static KINDS: &[Kind] = &[
 ];
 
 /// Finds a kind by its exact name, for example `Deployment`.
-pub fn by_kind(api_version: &str, name: &str) -> Option<&'static Kind> {
+pub fn by_kind(api_version: &str, name: &str) -> Option<&'static BuiltInKind> {
     KINDS.iter().find(|kind| kind.kind == name && kind.api_version == api_version)
 }
 
 /// Finds a kind by any of its names, ignoring case: `deploy`, `deployment`, `Deployments`.
-pub fn by_word(word: &str) -> Option<&'static Kind> {
+pub fn by_word(word: &str) -> Option<&'static BuiltInKind> {
     let word = word.to_ascii_lowercase();
     words().find(|(known, _)| *known == word).map(|(_, kind)| kind)
 }
 
 /// Replaces the kind by its exact name, and removes the namespace if the kind has none.
-/// With a namespace, the policy would check the room's default namespace, even for a Node.
+/// Otherwise the policy would check the chat room's default namespace, even for a Node.
 pub fn exact(target: Target) -> Target {
     match by_word(&target.kind) {
         Some(kind) => Target {
@@ -131,7 +131,7 @@ pub fn nearest(word: &str) -> Option<String> {
         .map(|(.., known)| known)
 }
 
-fn words() -> impl Iterator<Item = (String, &'static Kind)> {
+fn words() -> impl Iterator<Item = (String, &'static BuiltInKind)> {
     KINDS.iter().filter(|kind| !kind.api_version.starts_with("metrics.")).flat_map(|kind| {
         [kind.kind.to_ascii_lowercase(), kind.plural.to_string()]
             .into_iter()

@@ -1,6 +1,6 @@
 //! Calls for single objects of any kind, as JSON: get, patch, create, delete, logs.
 
-use super::call::Call;
+use super::call::ApiCall;
 use super::error::{ClusterError, Result};
 use super::kind::Served;
 use super::registry::Cluster;
@@ -27,7 +27,8 @@ impl Cluster {
     pub async fn find(&self, object: &ObjectRef) -> Result<Option<Value>> {
         let name = what(object);
         match self.read(self.path_of(object).await?, &name).await {
-            // A missing kind has another error text.
+            // Compare the text to tell a missing object from a kind that the cluster does not
+            // serve.
             Err(ClusterError::NotFound { what }) if what == name => Ok(None),
             found => found.map(Some),
         }
@@ -45,11 +46,18 @@ impl Cluster {
         self.patch_at(object, "", kind, body, dry_run).await
     }
 
-    /// Tries a merge patch. Ignores unknown fields, as Helm does.
+    /// Sends a merge patch as a dry run. Ignores unknown fields, as Helm does.
     pub(crate) async fn try_merge(&self, object: &ObjectRef, body: &Value) -> Result<Value> {
         let path = format!("{}?fieldManager={FIELD_MANAGER}&dryRun=All", self.path_of(object).await?);
         let (method, body) = (Method::PATCH, Some(("application/merge-patch+json", body)));
-        self.json(Call { method, body, ..self.reading(path, &what(object)) }).await
+        self.json(ApiCall { method, body, ..self.reading(path, &what(object)) }).await
+    }
+
+    /// Sends the server-side apply of `helm upgrade --force-conflicts` as a dry run.
+    pub(crate) async fn try_helm_apply(&self, object: &ObjectRef, body: &Value) -> Result<Value> {
+        let path = format!("{}?fieldManager=helm&force=true&dryRun=All", self.path_of(object).await?);
+        let (method, body) = (Method::PATCH, Some(("application/apply-patch+yaml", body)));
+        self.json(ApiCall { method, body, ..self.reading(path, &what(object)) }).await
     }
 
     /// Patches a subresource of an object, such as `status`, or `resize` of a pod.
@@ -103,7 +111,7 @@ impl Cluster {
         let force = if kind == PatchKind::Apply { "&force=true" } else { "" };
         let path = format!("{}{below}{}{force}", self.path_of(object).await?, write_query(dry_run));
         let (method, body) = (Method::PATCH, Some((content_type, &body)));
-        self.json(Call { method, body, writes: !dry_run, ..self.reading(path, &what(object)) }).await
+        self.json(ApiCall { method, body, writes: !dry_run, ..self.reading(path, &what(object)) }).await
     }
 
     /// Gives up ownership of the fields that Petrel patched.
@@ -126,7 +134,7 @@ impl Cluster {
         self.path_of(object).await?;
         let path = format!("{collection}{}", write_query(dry_run));
         let (method, body) = (Method::POST, Some(("application/json", body)));
-        self.json(Call { method, body, writes: !dry_run, ..self.reading(path, &what(object)) }).await
+        self.json(ApiCall { method, body, writes: !dry_run, ..self.reading(path, &what(object)) }).await
     }
 
     /// Deletes an object if it still has the same uid.
@@ -149,7 +157,7 @@ impl Cluster {
         }
         let (method, body) = (Method::DELETE, Some(("application/json", &options)));
         let call = self.reading(self.path_of(object).await?, &what);
-        self.call(Call { method, body, writes: !dry_run, ..call }).await.map(drop)
+        self.call(ApiCall { method, body, writes: !dry_run, ..call }).await.map(drop)
     }
 
     /// Returns the last `lines` of a container's log, up to `limit_bytes`.
@@ -195,7 +203,7 @@ impl Cluster {
         let pods = Served { api_version: "v1".into(), plural: "pods".into(), namespaced: true };
         let path = format!("{}/log{}", path::path(&pods, Some(namespace), Some(pod))?, path::query(pairs));
         let (what, timeout) = (format!("Pod {namespace}/{pod}"), self.timeout().max(LOGS_TAKE));
-        let text = self.call(Call { timeout, ..self.reading(path, &what) }).await?;
+        let text = self.call(ApiCall { timeout, ..self.reading(path, &what) }).await?;
         Ok(String::from_utf8_lossy(&text).into_owned())
     }
 

@@ -85,7 +85,7 @@ fn not_a_name(what: &str, text: &str) -> ClusterError {
     let shown: String = text.chars().take(80).collect();
     ClusterError::Invalid {
         message: format!(
-            "'{}' is not a valid {what}: use a-z, 0-9, '-' and, in names, '.'",
+            "'{}' is not a valid {what}: use a-z, 0-9 and '-'; object names may also contain '.'",
             shown.escape_debug()
         ),
     }

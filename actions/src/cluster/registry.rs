@@ -98,7 +98,7 @@ pub struct Cluster(pub(super) Arc<Inner>, pub(super) Option<Arc<KubernetesUser>>
 
 pub(super) struct Inner {
     pub(super) config: ClusterConfig,
-    /// The client. The first call creates it.
+    /// The Kubernetes client, created on first use.
     pub(super) client: Arc<tokio::sync::Mutex<Option<kube::Client>>>,
     pub(super) breaker: Mutex<Breaker>,
     pub(super) turns: tokio::sync::Semaphore,

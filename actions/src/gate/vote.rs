@@ -25,8 +25,8 @@ pub struct Ballot {
 }
 
 impl Gate {
-    /// Counts a vote in one transaction, with the request's row locked.
-    /// If the request is running and asks for approval of the next steps, the vote answers that.
+    /// Counts a vote in one transaction, with the request's row locked. If the request is running
+    /// and asks for approval of the next steps, the vote answers that question.
     pub async fn vote(&self, ballot: &Ballot, now: Timestamp) -> Result<Decided, LedgerError> {
         let span = debug_span!("vote", petrel.verdict = ballot.verdict.as_str());
         let outcome = self.try_vote(ballot, now).instrument(trace::part_of(ballot.request, span)).await?;
@@ -71,7 +71,7 @@ impl Gate {
             return Ok(Decided::Refused(Refusal::Policy { reason: "AI agents cannot vote.".into() }));
         }
         // Read the request first only if necessary, because most votes need a single transaction.
-        // A click contains the digest of its plan, freezes and caps are rare, and so are stand-ins.
+        // Only typed votes, freezes, caps and votes by people who are off call need this read.
         let may_wait = ballot.verdict == Verdict::Approve && policy.may_delay(now);
         let may_stand_in = !policy.off_call(&who).is_empty();
         let standing = if ballot.digest.is_none() || may_wait || may_stand_in {

@@ -30,7 +30,7 @@ pub struct GitConfig {
     pub paths: Vec<GitPath>,
 }
 
-/// `[[git.path]]`: where the manifests of a namespace are, if Argo CD or Flux do not say it.
+/// `[[git.path]]`: where the manifests of a namespace are, if Argo CD or Flux do not name them.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GitPath {

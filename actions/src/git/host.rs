@@ -2,7 +2,7 @@
 //! <https://docs.github.com/en/rest>, <https://docs.gitlab.com/api/rest/>
 
 use super::config::{GitConfig, Host, encoded};
-use super::manifest::File;
+use super::manifest::ManifestFile;
 use crate::endpoint::Endpoint;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -42,7 +42,7 @@ impl Repository<'_> {
     }
 
     /// Returns all YAML files in a folder and its subfolders, or a single file.
-    pub async fn files(&self, folder: &str) -> Result<Vec<File>, String> {
+    pub async fn files(&self, folder: &str) -> Result<Vec<ManifestFile>, String> {
         let folder = folder.trim_matches(['.', '/']);
         let base = encoded(self.base);
         let listed = match self.host {
@@ -88,7 +88,7 @@ impl Repository<'_> {
         stream::iter(reads).buffered(AT_ONCE).try_collect().await
     }
 
-    async fn file(&self, path: String) -> Result<File, String> {
+    async fn file(&self, path: String) -> Result<ManifestFile, String> {
         let base = encoded(self.base);
         let address = match self.host {
             Host::GitHub => {
@@ -100,15 +100,15 @@ impl Repository<'_> {
         let answer = self.get(&address).await?;
         let lines = answer["content"].as_str().unwrap_or_default().replace(['\n', '\r'], "");
         let text = STANDARD.decode(lines).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-        Ok(File { text: text.ok_or_else(|| format!("{path} is not a text file"))?, path })
+        Ok(ManifestFile { text: text.ok_or_else(|| format!("{path} is not a text file"))?, path })
     }
 
     /// Creates or replaces a branch with one commit on top of the base.
-    pub async fn commit(&self, branch: &str, files: &[File], message: &str) -> Result<(), String> {
+    pub async fn commit(&self, branch: &str, files: &[ManifestFile], message: &str) -> Result<(), String> {
         match self.host {
             Host::GitHub => {
                 let head = self.get(&format!("/commits/{}", encoded(self.base))).await?;
-                let blob = |file: &File| json!({"path": file.path, "mode": "100644", "type": "blob", "content": file.text});
+                let blob = |file: &ManifestFile| json!({"path": file.path, "mode": "100644", "type": "blob", "content": file.text});
                 let tree = json!({
                     "base_tree": head["commit"]["tree"]["sha"], "tree": files.iter().map(blob).collect::<Vec<_>>(),
                 });
@@ -123,8 +123,7 @@ impl Repository<'_> {
                 }
             }
             Host::GitLab => {
-                let update =
-                    |file: &File| json!({"action": "update", "file_path": file.path, "content": file.text});
+                let update = |file: &ManifestFile| json!({"action": "update", "file_path": file.path, "content": file.text});
                 let commit = json!({
                     "branch": branch, "start_branch": self.base, "force": true, "commit_message": message,
                     "actions": files.iter().map(update).collect::<Vec<_>>(),

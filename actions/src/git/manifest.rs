@@ -2,7 +2,7 @@
 //! Supports plain YAML, the `replicas` and `images` of Kustomize, and values of Helm charts.
 
 use crate::objects::yaml;
-use crate::yaml::{Node, written};
+use crate::yaml::{YamlNode, written};
 use ledger::{MaskedPlan, MaskedStep, ObjectRef, PatchKind, Step};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use std::ops::Range;
 const LISTS: [&str; 2] = ["containers", "initContainers"];
 const KUSTOMIZATIONS: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 
-pub struct File {
+pub struct ManifestFile {
     pub path: String,
     pub text: String,
 }
@@ -34,7 +34,7 @@ impl ManifestChange {
 }
 
 /// Returns the object that a plan changes, and the changed fields.
-/// Fails if the plan does anything else than changing fields of one object.
+/// Fails unless the plan only changes fields of one object.
 pub fn changes(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), String> {
     let patch = |steps: &[MaskedStep]| -> Vec<(ObjectRef, Value)> {
         let patches = steps.iter().filter_map(|step| match step.shown() {
@@ -47,7 +47,7 @@ pub fn changes(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), St
     };
     let is_one = plan.steps.iter().filter(|step| step.shown().object().is_some()).count() == 1;
     let Some((object, body)) = patch(&plan.steps).pop().filter(|_| is_one) else {
-        return Err("Petrel can change the manifests only for a change that sets fields of one object".into());
+        return Err("Petrel can edit manifests only if the request sets fields of a single object".into());
     };
     let (mut new, mut old) = (BTreeMap::new(), BTreeMap::new());
     leaves(&body["spec"], &mut vec!["spec".into()], &mut new)?;
@@ -85,7 +85,7 @@ fn leaves(
     };
     for (name, part) in parts {
         if name.starts_with('$') {
-            return Err("the change is too complex for the manifests".into());
+            return Err("this change is too complex for Petrel; edit the manifests by hand".into());
         }
         // Skip the name of a list item, because it is already part of the path.
         if name != "name" || !part.is_string() {
@@ -103,15 +103,15 @@ type Places = Vec<(Range<usize>, Value)>;
 /// Returns the changed files. `values` maps fields of workloads to Helm values:
 /// `checkout.replicas` to `web.replicaCount`.
 pub fn edit(
-    files: Vec<File>,
+    files: Vec<ManifestFile>,
     object: &ObjectRef,
     changes: &[ManifestChange],
     values: &BTreeMap<String, String>,
-) -> Result<Vec<File>, String> {
-    let mut documents: Vec<(usize, Node)> = Vec::new();
+) -> Result<Vec<ManifestFile>, String> {
+    let mut documents: Vec<(usize, YamlNode)> = Vec::new();
     for (index, file) in files.iter().enumerate() {
         // Skip Helm templates, because they are not valid YAML.
-        let read = Node::read(&file.text).unwrap_or_default();
+        let read = YamlNode::read(&file.text).unwrap_or_default();
         documents.extend(read.into_iter().map(|document| (index, document)));
     }
     let mut edits: Vec<(usize, Range<usize>, Value)> = Vec::new();
@@ -167,7 +167,10 @@ pub fn edit(
 
 /// Applies edits and returns the changed files.
 /// Each edit has the index of a file, a position in it, and the new value.
-fn apply(mut files: Vec<File>, mut edits: Vec<(usize, Range<usize>, Value)>) -> Result<Vec<File>, String> {
+fn apply(
+    mut files: Vec<ManifestFile>,
+    mut edits: Vec<(usize, Range<usize>, Value)>,
+) -> Result<Vec<ManifestFile>, String> {
     edits.sort_by_key(|(index, at, _)| std::cmp::Reverse((*index, at.start)));
     edits.dedup();
     let mut changed = vec![false; files.len()];
@@ -181,7 +184,7 @@ fn apply(mut files: Vec<File>, mut edits: Vec<(usize, Range<usize>, Value)>) -> 
         changed[index] |= text[at.clone()] != new;
         text.replace_range(at, &new);
     }
-    let changed: Vec<File> =
+    let changed: Vec<ManifestFile> =
         files.into_iter().zip(changed).filter_map(|(file, is)| is.then_some(file)).collect();
     match changed.is_empty() {
         true => Err("the manifests contain this change already".into()),
@@ -189,14 +192,14 @@ fn apply(mut files: Vec<File>, mut edits: Vec<(usize, Range<usize>, Value)>) -> 
     }
 }
 
-fn place(node: Option<&Node>, new: impl Into<Value>) -> Places {
+fn place(node: Option<&YamlNode>, new: impl Into<Value>) -> Places {
     match node {
-        Some(Node::Scalar { at, .. }) => vec![(at.clone(), new.into())],
+        Some(YamlNode::Scalar { at, .. }) => vec![(at.clone(), new.into())],
         _ => Vec::new(),
     }
 }
 
-fn is_about(document: &Node, object: &ObjectRef) -> bool {
+fn is_about(document: &YamlNode, object: &ObjectRef) -> bool {
     let metadata = document.get("metadata");
     document.text("kind") == Some(&object.kind)
         && metadata.and_then(|metadata| metadata.text("name")) == Some(&object.name)
@@ -205,7 +208,7 @@ fn is_about(document: &Node, object: &ObjectRef) -> bool {
             .is_none_or(|namespace| object.namespace.as_deref() == Some(namespace))
 }
 
-fn in_manifest(document: &Node, object: &ObjectRef, change: &ManifestChange) -> Places {
+fn in_manifest(document: &YamlNode, object: &ObjectRef, change: &ManifestChange) -> Places {
     let field = document.at(change.path.iter().map(String::as_str));
     place(field.filter(|_| is_about(document, object)), change.new.clone())
 }
@@ -213,7 +216,7 @@ fn in_manifest(document: &Node, object: &ObjectRef, change: &ManifestChange) -> 
 /// Returns the position in a manifest where a missing field can be added.
 /// Also returns the part of the field's path that is missing.
 fn gap<'c>(
-    document: &Node,
+    document: &YamlNode,
     text: &str,
     object: &ObjectRef,
     change: &'c ManifestChange,
@@ -224,7 +227,7 @@ fn gap<'c>(
     {
         (node, path) = (below, rest);
     }
-    let Node::Map(fields) = node else { return None };
+    let YamlNode::Map(fields) = node else { return None };
     let at = fields.last()?.at;
     let fits = is_about(document, object)
         && !path.is_empty()
@@ -242,12 +245,16 @@ fn added(before: &str, fields: &Value) -> String {
     format!("{}{next_line}", yaml(fields).trim_end().replace('\n', &next_line))
 }
 
-fn in_kustomization(document: &Node, object: &ObjectRef, change: &ManifestChange) -> Result<Places, String> {
+fn in_kustomization(
+    document: &YamlNode,
+    object: &ObjectRef,
+    change: &ManifestChange,
+) -> Result<Places, String> {
     if change.path == ["spec", "replicas"] {
         let count = document.at(["replicas", object.name.as_str(), "count"].into_iter());
         return Ok(place(count, change.new.clone()));
     }
-    let (Some(old), Some(new), Some(Node::List(images))) =
+    let (Some(old), Some(new), Some(YamlNode::List(images))) =
         (change.old.as_str(), change.new.as_str(), document.get("images"))
     else {
         return Ok(Vec::new());
@@ -263,11 +270,11 @@ fn in_kustomization(document: &Node, object: &ObjectRef, change: &ManifestChange
     if places.is_empty() { Err(by_hand()) } else { Ok(places) }
 }
 
-fn in_values(document: &Node, path: &str, change: &ManifestChange) -> Places {
+fn in_values(document: &YamlNode, path: &str, change: &ManifestChange) -> Places {
     let field = document.at(path.split('.'));
     match (field, change.new.as_str().and_then(|image| parts(image).1)) {
         // Charts have separate values for the repository and the tag of an image.
-        (Some(Node::Scalar { text, .. }), Some(tag))
+        (Some(YamlNode::Scalar { text, .. }), Some(tag))
             if change.last() == "image" && !text.contains(['/', ':']) =>
         {
             place(field, tag)
@@ -315,7 +322,7 @@ mod tests {
         changes: &[ManifestChange],
         values: &[(&str, &str)],
     ) -> Result<String, String> {
-        let file = |(path, text): &(&str, &str)| File { path: (*path).into(), text: (*text).into() };
+        let file = |(path, text): &(&str, &str)| ManifestFile { path: (*path).into(), text: (*text).into() };
         let values = values.iter().map(|(from, to)| (from.to_string(), to.to_string())).collect();
         let edited = edit(files.iter().map(file).collect(), &checkout(), changes, &values)?;
         Ok(edited.into_iter().map(|file| format!("{}\n{}", file.path, file.text)).collect())

@@ -31,7 +31,7 @@ pub async fn open(
     let fields: Vec<String> =
         changes.iter().map(|change| format!("{} to {}", change.path.join("."), change.new)).collect();
     let title = format!("{} {}: set {}", object.kind, object.name, fields.join(", "));
-    let text = format!("This makes the change of [this Petrel request]({link}) in the manifests.");
+    let text = format!("Applies the change from [this Petrel request]({link}) to the manifests.");
     repository.commit(&branch, &files, &format!("{title}\n\n{link}")).await?;
     repository.open(&branch, &title, &text).await
 }

@@ -5,7 +5,7 @@ mod fields;
 mod owner;
 mod pause;
 
-use crate::cluster::{Cluster, Resource, Right, Verb, may};
+use crate::cluster::{Cluster, RbacResource, Right, Verb, may};
 use crate::json::items;
 use crate::objects::controller;
 use fields::overrides;
@@ -33,15 +33,16 @@ static ANYTHING: Value = Value::Null;
 /// Without these permissions, warnings are less exact.
 pub fn rights() -> Vec<Right> {
     let flux = [
-        Resource("kustomize.toolkit.fluxcd.io", "kustomizations"),
-        Resource("helm.toolkit.fluxcd.io", "helmreleases"),
+        RbacResource("kustomize.toolkit.fluxcd.io", "kustomizations"),
+        RbacResource("helm.toolkit.fluxcd.io", "helmreleases"),
     ];
-    let [applications, sets] = ["applications", "applicationsets"].map(|name| Resource("argoproj.io", name));
+    let [applications, sets] =
+        ["applications", "applicationsets"].map(|name| RbacResource("argoproj.io", name));
     [
         may([Verb::Get, Verb::List, Verb::Patch], [applications]),
         may([Verb::Get], [sets]),
         may([Verb::Get, Verb::Patch], flux),
-        may([Verb::Get], [Resource("source.toolkit.fluxcd.io", "gitrepositories")]),
+        may([Verb::Get], [RbacResource("source.toolkit.fluxcd.io", "gitrepositories")]),
     ]
     .concat()
 }

@@ -48,8 +48,8 @@ impl Tool {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
     pub tool: Tool,
-    /// `None` if the object does not name it.
-    /// A missing namespace means that of Argo CD, or that of the release.
+    /// The owner's namespace, if the object names one.
+    /// `None` means the namespace of Argo CD or of the release.
     pub namespace: Option<String>,
     pub name: String,
     /// False if the only evidence is a label that other tools use too.
@@ -233,7 +233,7 @@ fn next_reconciliation(spec: &Value) -> (String, Option<u32>) {
     (when, within_s.map(|seconds| seconds.min(MOST_WAIT_S)))
 }
 
-/// Returns the change without the fields that the tool ignores in this object.
+/// Returns the change without the fields that the GitOps tool ignores in this object.
 /// `ignored` is the list of ignored fields in an Application or a HelmRelease.
 pub fn without(change: &Value, ignored: &Value, object: &Value) -> Value {
     let mut left = change.clone();

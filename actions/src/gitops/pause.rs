@@ -2,13 +2,13 @@
 //!
 //! The Application, Kustomization or HelmRelease gets the annotation [`HELD`].
 //! The annotation stores the requests that need the pause, and the setting before the pause.
-//! When the last request ends, Petrel restores it.
+//! When the last request ends, Petrel restores the setting.
 
 use super::owner::{Owner, Tool, without};
 use super::{above, change, outlook};
 use crate::cluster::Cluster;
 use crate::objects::controller;
-use ledger::{Condition, Formula, ObjectRef, Operation, PatchKind, Plan, Read, RequestId, Step};
+use ledger::{Condition, Formula, FormulaOperation, ObjectRef, PatchKind, Plan, Read, RequestId, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -109,7 +109,8 @@ pub async fn to_pause(
     let Some(source) = owner.source(cluster, object).await else {
         return match owner.is_certain {
             true => Err(format!(
-                "{owner} would revert this, and Petrel cannot pause it: it is not in this cluster, or Petrel may not read it"
+                "{owner} would revert this, and Petrel cannot pause it: its settings are in another cluster, \
+                 or Petrel may not read them"
             )),
             false => Ok(None),
         };
@@ -141,7 +142,7 @@ pub async fn to_pause(
     Ok(Some(found))
 }
 
-/// Returns the condition that follows an undo step which resumes a tool.
+/// Returns the condition to wait for after an undo step has resumed a GitOps tool.
 /// The condition is true when the tool has applied its manifests, or is paused for another change.
 pub fn has_synced(step: &Step) -> Option<Condition> {
     let Step::Suspend { owner } = step else { return None };
@@ -150,7 +151,7 @@ pub fn has_synced(step: &Step) -> Option<Condition> {
         let names = path.split('/').filter(|name| !name.is_empty());
         let field = names
             .fold(object, |from, name| Formula::Field(Box::new(from), Box::new(Formula::Value(name.into()))));
-        Formula::Operation(Box::new(field), Operation::Equal, Box::new(Formula::Value(value)))
+        Formula::Operation(Box::new(field), FormulaOperation::Equal, Box::new(Formula::Value(value)))
     };
     let (pointer, paused) = setting(&owner.kind);
     let synced = match owner.kind.as_str() {
@@ -159,7 +160,8 @@ pub fn has_synced(step: &Step) -> Option<Condition> {
     };
     // The condition is also true if the Application, Kustomization or HelmRelease no longer exists.
     let done = [is(pointer, paused.into()), is("/metadata/name", Value::Null)].into_iter();
-    let until = done.fold(synced, |all, one| Formula::Operation(Box::new(all), Operation::Or, Box::new(one)));
+    let until =
+        done.fold(synced, |all, one| Formula::Operation(Box::new(all), FormulaOperation::Or, Box::new(one)));
     Some(Condition::Live { until: Some(until), fails: None, show: None })
 }
 

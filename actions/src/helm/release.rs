@@ -169,10 +169,10 @@ fn decode(secret: &Value) -> Option<Release> {
     let release = json::read(&text).ok()?;
     // Refuse field names with capital letters.
     // Helm ignores the case, so it would also read a second manifest from `Manifest`.
-    let names = serde_json::from_slice::<Names>(&text).ok()?;
+    let names = serde_json::from_slice::<FieldNames>(&text).ok()?;
     let hooks = serde_json::from_slice::<HookNames>(&text).ok()?.hooks;
     let is_plain = |name: &String| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
-    hooks.iter().chain([&names]).flat_map(Names::keys).all(is_plain).then_some(release)
+    hooks.iter().chain([&names]).flat_map(FieldNames::keys).all(is_plain).then_some(release)
 }
 
 /// Returns true if `knows` accepts each revision in a response of the API server.
@@ -186,12 +186,12 @@ pub(super) fn are_known(response: &[u8], knows: &dyn Fn(&Release) -> bool) -> bo
     }
 }
 
-type Names = BTreeMap<String, IgnoredAny>;
+type FieldNames = BTreeMap<String, IgnoredAny>;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct HookNames {
-    hooks: Vec<Names>,
+    hooks: Vec<FieldNames>,
 }
 
 impl Release {
@@ -199,6 +199,10 @@ impl Release {
     pub fn chart_name(&self) -> String {
         let field = |name: &str| self.chart.metadata[name].as_str().unwrap_or("?");
         format!("{}-{}", field("name"), field("version"))
+    }
+
+    pub fn is_server_side(&self) -> bool {
+        self.apply_method == "ssa"
     }
 
     /// Returns a hash of what `helm` applies or deletes because of this revision.

@@ -4,7 +4,7 @@ use super::chart::{MANIFESTS, VALUES, approved, archive, exact, manifests, only_
 use super::proxy::{ApiProxy, Knows, May};
 use super::release::{REPLACES, Release};
 use super::source;
-use super::source::Chart;
+use super::source::HelmChart;
 use crate::cluster::{Cluster, without_objects};
 use crate::json;
 use crate::objects::redact;
@@ -76,7 +76,7 @@ pub async fn render(
     cluster: &Cluster,
     release: &ObjectRef,
     command: &[String],
-    chart: &Chart,
+    chart: &HelmChart,
     values: &str,
 ) -> Result<Rendered, String> {
     let files = [memory(&chart.archive), memory(values.as_bytes())];

@@ -98,7 +98,7 @@ impl Source {
     }
 }
 
-pub struct Chart {
+pub struct HelmChart {
     pub archive: Vec<u8>,
     /// The name of the chart in its source. `None` for an upload.
     pub name: Option<String>,
@@ -107,7 +107,7 @@ pub struct Chart {
 
 /// Fetches a chart such as `shop/checkout` from its source, or an uploaded chart.
 /// The error is shown to people.
-pub async fn fetch(ledger: Option<&Ledger>, chart: &str, version: Option<&str>) -> Result<Chart, String> {
+pub async fn fetch(ledger: Option<&Ledger>, chart: &str, version: Option<&str>) -> Result<HelmChart, String> {
     let (source, name) = chart.split_once('/').unwrap_or((chart, ""));
     if source == UPLOAD {
         let found = match ledger {
@@ -115,7 +115,7 @@ pub async fn fetch(ledger: Option<&Ledger>, chart: &str, version: Option<&str>) 
             None => None,
         };
         let archive = found.ok_or("there is no such upload; uploads are deleted after a day")?;
-        return Ok(Chart { archive, name: None, may_look_up: false });
+        return Ok(HelmChart { archive, name: None, may_look_up: false });
     }
     let settings = settings();
     let Some(source) = settings.sources.iter().find(|known| known.name == source) else {
@@ -130,24 +130,24 @@ pub async fn fetch(ledger: Option<&Ledger>, chart: &str, version: Option<&str>) 
     if name.is_empty() || !is_safe(name) || !version.is_none_or(is_safe) {
         return Err(format!("'{}' is not a chart; write {}/NAME", chart.escape_debug(), source.name));
     }
-    let mut client = Client::new(source).await?;
+    let mut client = RegistryClient::new(source).await?;
     let fetched = match source.url.strip_prefix("oci://") {
         Some(registry) => client.registry_chart(registry.trim_end_matches('/'), name, version).await,
         None => client.repository_chart(source.url.trim_end_matches('/'), name, version).await,
     };
     let archive = fetched.map_err(|why| format!("chart {chart}: {why}"))?;
-    Ok(Chart { archive, name: Some(name.into()), may_look_up: source.lookup })
+    Ok(HelmChart { archive, name: Some(name.into()), may_look_up: source.lookup })
 }
 
-struct Client {
+struct RegistryClient {
     http: reqwest::Client,
     /// User and password for the source, and for the service that issues its tokens.
     login: Option<HeaderValue>,
     token: Option<HeaderValue>,
 }
 
-impl Client {
-    async fn new(source: &Source) -> Result<Client, String> {
+impl RegistryClient {
+    async fn new(source: &Source) -> Result<RegistryClient, String> {
         let login = match (&source.user, &source.password_file) {
             (Some(user), Some(file)) => {
                 let password = tokio::fs::read_to_string(file).await;
@@ -160,7 +160,7 @@ impl Client {
         };
         // Registries redirect to their storage. reqwest does not send the login to other hosts.
         let http = reqwest::Client::builder().timeout(WITHIN).build().map_err(|error| chain(&error))?;
-        Ok(Client { http, login, token: None })
+        Ok(RegistryClient { http, login, token: None })
     }
 
     /// Fetches a chart from a repository with an `index.yaml`.

@@ -5,7 +5,7 @@
 
 use super::release::Release;
 use super::run::given_values;
-use super::source::Chart;
+use super::source::HelmChart;
 use crate::cluster::Cluster;
 use crate::objects::masked;
 use serde_json::Value;
@@ -14,7 +14,7 @@ use serde_json::Value;
 /// `set` are the options `--set` for `helm`, and `values` is the attached YAML.
 pub async fn protect_secrets(
     cluster: &Cluster,
-    chart: &Chart,
+    chart: &HelmChart,
     before: &Release,
     set: &[String],
     values: &str,

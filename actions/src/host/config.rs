@@ -78,7 +78,7 @@ impl HostConfig {
     pub fn check(&self) -> Result<(), String> {
         check_folders(&self.log_folders)?;
         // `chroot` also accepts a user id, and a group after a colon or a dot.
-        // Refuse both ways to root.
+        // Refuse user id 0 and all groups, because both could give root privileges.
         let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
         let is_user = match self.way()? {
             Way::Ssh(ssh) => {
@@ -94,7 +94,9 @@ impl HostConfig {
             Way::Pod(_) => self.user.chars().all(is_plain) && self.user.parse() != Ok(0),
         };
         if matches!(self.user.as_str(), "" | "root") || !is_user {
-            return Err("commands on hosts are unprivileged; create another user than root for them".into());
+            return Err(
+                "commands on hosts must run unprivileged; set `user` to a user other than root".into()
+            );
         }
         let is_program = |word: &String| !word.is_empty() && !word.contains(char::is_whitespace);
         match self.programs.iter().find(|word| !is_program(word)) {
@@ -169,7 +171,7 @@ mod tests {
             change(&mut config);
             config.check().unwrap_err()
         };
-        assert!(flaw(|config| config.user = "root".into()).contains("another user than root"));
+        assert!(flaw(|config| config.user = "root".into()).contains("a user other than root"));
         assert!(
             flaw(|config| config.address = Some("one.example.com".into())).contains("the same for all nodes")
         );

@@ -5,7 +5,7 @@
 use super::config::PodConfig;
 use crate::{
     cluster::{
-        Bounds, Cluster, ClusterError, EVENTS, Executed, JOBS, NODES, POD_EXEC, PODS, Right,
+        Cluster, ClusterError, EVENTS, ExecLimits, Executed, JOBS, NODES, POD_EXEC, PODS, Right,
         Verb::{Create, Delete, Get, List},
         may,
     },
@@ -54,7 +54,7 @@ pub async fn run(
     user: &str,
     node: &str,
     command: &[String],
-    bounds: Bounds,
+    bounds: ExecLimits,
     step: Option<&str>,
 ) -> Result<Executed, CallError> {
     let not_sent = |error: ClusterError| {
@@ -137,10 +137,10 @@ impl Temporary {
                 }
             };
             if let Some(why) = why {
-                return Err(format!("its pod cannot start: {why}"));
+                return Err(format!("the command's pod cannot start: {why}"));
             }
         }
-        Err(format!("its pod did not start within {} s", STARTS.as_secs()))
+        Err(format!("the command's pod did not start within {} s", STARTS.as_secs()))
     }
 }
 
@@ -155,7 +155,7 @@ fn job(config: &PodConfig, name: &str, node: &Value, lives: Duration) -> Value {
         "readOnlyRootFilesystem": true,
         "capabilities": {"drop": ["ALL"], "add": ["SYS_CHROOT", "SETUID", "SETGID"]},
         "seccompProfile": {"type": "RuntimeDefault"},
-        // Without this type, SELinux hides the files of the node.
+        // Without this SELinux type, SELinux hides the files of the node.
         "seLinuxOptions": {"type": "spc_t"},
     });
     let container = json!({

@@ -5,7 +5,7 @@ use super::{
     pod, rotation, ssh,
 };
 use crate::{
-    cluster::{Bounds, Cluster, ClusterError, Executed, is_dns_subdomain},
+    cluster::{Cluster, ClusterError, ExecLimits, Executed, is_dns_subdomain},
     outside::CallError,
 };
 use ledger::ObjectRef;
@@ -49,7 +49,7 @@ pub async fn run(
     cluster: &Cluster,
     node: &str,
     command: &[String],
-    bounds: Bounds,
+    bounds: ExecLimits,
     step: Option<&str>,
 ) -> Result<Executed, CallError> {
     let host = host(cluster, node).map_err(CallError::Failed)?;
@@ -77,7 +77,7 @@ fn host<'a>(cluster: &'a Cluster, node: &str) -> Result<&'a HostConfig, String> 
     let host = cluster.hosts().iter().find(|host| host.fits(node) && is_dns_subdomain(node));
     host.ok_or_else(|| {
         format!(
-            "commands cannot run on {}: no [[cluster.host]] of {} in petrel.toml is for this node",
+            "commands cannot run on {}: no [[cluster.host]] of {} in petrel.toml matches this node",
             node.escape_debug(),
             cluster.name()
         )

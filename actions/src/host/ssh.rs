@@ -2,7 +2,7 @@
 
 use super::config::Ssh;
 use crate::{
-    cluster::{Bounds, Executed},
+    cluster::{ExecLimits, Executed},
     outside::CallError,
 };
 use russh::{
@@ -27,7 +27,7 @@ pub async fn run(
     user: &str,
     node: &str,
     command: &[String],
-    bounds: Bounds,
+    bounds: ExecLimits,
 ) -> Result<Executed, CallError> {
     let late = |_| CallError::NotSent(format!("no connection within {} s", CONNECT.as_secs()));
     let session = timeout(CONNECT, connect(ssh, user, node)).await.map_err(late).flatten()?;
@@ -68,8 +68,9 @@ async fn connect(ssh: &Ssh<'_>, user: &str, node: &str) -> Result<Handle<KnownHo
     known.retain(|key| matches!(key.algorithm(), Algorithm::Ed25519 | Algorithm::Ecdsa { .. }));
     if known.is_empty() {
         return Err(CallError::Failed(format!(
-            "{file} has no Ed25519 or ECDSA key of this machine. Print it with `ssh-keyscan -p {port} {name}`, compare \
-             it with the keys in /etc/ssh of the machine, and add it"
+            "{file} has no Ed25519 or ECDSA key of this machine. Print the key with \
+             `ssh-keyscan -p {port} {name}`, compare it with the keys in /etc/ssh of the machine, \
+             and add it to that file"
         )));
     }
     // Ask only for the types of the known keys.
@@ -77,23 +78,23 @@ async fn connect(ssh: &Ssh<'_>, user: &str, node: &str) -> Result<Handle<KnownHo
     let algorithms: Vec<Algorithm> = known.iter().map(PublicKey::algorithm).collect();
     let preferred = Preferred { key: Cow::Owned(algorithms), ..Preferred::default() };
     let config = client::Config { preferred, ..client::Config::default() };
-    let mut session = match client::connect(Arc::new(config), (name.as_str(), port), KnownHostKeys(known))
-        .await
-    {
-        Ok(session) => session,
-        Err(russh::Error::UnknownKey | russh::Error::NoCommonAlgo { kind: AlgorithmKind::Key, .. }) => {
-            return Err(CallError::Failed(format!(
-                "{name} has another key than the one in {file}. Either the machine was installed again, or somebody \
-                 intercepts the connection. Compare the keys before you replace the old one"
-            )));
-        }
-        Err(error) => return Err(CallError::NotSent(format!("no connection to {name}: {error}"))),
-    };
+    let mut session =
+        match client::connect(Arc::new(config), (name.as_str(), port), KnownHostKeys(known)).await {
+            Ok(session) => session,
+            Err(russh::Error::UnknownKey | russh::Error::NoCommonAlgo { kind: AlgorithmKind::Key, .. }) => {
+                return Err(CallError::Failed(format!(
+                    "The host key of {name} differs from the key in {file}. Either the machine was \
+                 reinstalled, or somebody intercepts the connection. Compare the keys before you replace \
+                 the old one"
+                )));
+            }
+            Err(error) => return Err(CallError::NotSent(format!("no connection to {name}: {error}"))),
+        };
     let key = PrivateKeyWithHashAlg::new(Arc::new(key), None);
     match session.authenticate_publickey(user, key).await {
         Ok(answer) if answer.success() => Ok(session),
         Ok(_) => Err(CallError::Failed(format!(
-            "{name} does not accept the key; add its public half to ~/.ssh/authorized_keys of {user}"
+            "{name} does not accept the key; add the public key to ~/.ssh/authorized_keys of {user}"
         ))),
         Err(error) => Err(CallError::NotSent(format!("cannot sign in to {name}: {error}"))),
     }
@@ -102,7 +103,7 @@ async fn connect(ssh: &Ssh<'_>, user: &str, node: &str) -> Result<Handle<KnownHo
 async fn execute(
     session: &Handle<KnownHostKeys>,
     command: &[String],
-    bounds: Bounds,
+    bounds: ExecLimits,
 ) -> Result<Executed, CallError> {
     let not_sent = |error: russh::Error| CallError::NotSent(error.to_string());
     let mut channel = session.channel_open_session().await.map_err(not_sent)?;
@@ -139,7 +140,7 @@ async fn read(channel: &mut Channel<Msg>, prints: usize) -> Result<Executed, Cal
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
     match code {
         Some(code) => Ok(Executed { code, stdout: text(stdout), stderr: text(stderr) }),
-        None => Err(CallError::Lost("the connection ended before the command".into())),
+        None => Err(CallError::Lost("the connection closed before the command finished".into())),
     }
 }
 

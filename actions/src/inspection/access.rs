@@ -1,6 +1,6 @@
 //! Finds accounts and pods with more permissions than they probably need.
 
-use super::facts::{Facts, namespace};
+use super::facts::{ClusterFacts, namespace};
 use super::finding::{Advice, Finding, advice};
 use super::workload::workloads;
 use crate::json::items;
@@ -21,7 +21,7 @@ static ADMIN: Advice = advice(
     "FullRights",
     "Accounts that may do everything",
     "An attacker with such an account controls the whole cluster.",
-    "Give the account a role with the rights that it uses. Accept the finding if it really needs all of them.",
+    "Give the account only the rights that it uses. Accept the finding if it really needs all of them.",
     "",
 );
 static PRIVILEGED: Advice = advice(
@@ -29,12 +29,12 @@ static PRIVILEGED: Advice = advice(
     "PodControlsNode",
     "Pods with access to their node",
     "An attacker in such a pod can take over the node and all its pods.",
-    "Remove these settings. If the program needs them, such as a network plugin, label its namespace with \
-     `pod-security.kubernetes.io/enforce: privileged`, and this finding ends.",
+    "Remove these settings. If a program such as a network plugin needs them, label its namespace with \
+     `pod-security.kubernetes.io/enforce: privileged` to clear this finding.",
     "",
 );
 
-pub(super) fn access(facts: &Facts) -> Vec<Finding> {
+pub(super) fn access(facts: &ClusterFacts) -> Vec<Finding> {
     let has_all = |rule: &Value, field: &str| items(&rule[field]).any(|one| one == "*");
     let may_all = |role: &&Value| {
         items(&role["rules"])
@@ -71,7 +71,7 @@ pub(super) fn access(facts: &Facts) -> Vec<Finding> {
 }
 
 /// Finds pods with access to their node, which the Pod Security Standard `baseline` forbids.
-pub(super) fn privileges(facts: &Facts) -> Vec<Finding> {
+pub(super) fn privileges(facts: &ClusterFacts) -> Vec<Finding> {
     let allows =
         |space: &&Value| space["metadata"]["labels"]["pod-security.kubernetes.io/enforce"] == "privileged";
     let allowed: BTreeSet<String> =

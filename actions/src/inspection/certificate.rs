@@ -1,6 +1,6 @@
 //! Finds expiring certificates of cert-manager, of the API server, and in Secrets.
 
-use super::facts::{API_SERVER, Facts};
+use super::facts::{API_SERVER, ClusterFacts};
 use super::finding::{Advice, Finding, advice};
 use crate::json::items;
 use jiff::{SignedDuration, Timestamp};
@@ -33,7 +33,7 @@ static NOT_ISSUED: Advice = advice(
     "",
 );
 
-pub(super) fn certificates(facts: &Facts) -> Vec<Finding> {
+pub(super) fn certificates(facts: &ClusterFacts) -> Vec<Finding> {
     let mut found = Vec::new();
     for object in ["Certificate", "Secret", API_SERVER].into_iter().flat_map(|kind| facts.all(kind)) {
         let status = &object["status"];
@@ -53,7 +53,8 @@ pub(super) fn certificates(facts: &Facts) -> Vec<Finding> {
 }
 
 /// Returns the advice for a certificate that expires soon.
-/// The limits depend on its lifetime, because short-lived certificates are renewed late.
+/// The thresholds depend on its lifetime, because short-lived certificates are renewed shortly
+/// before they expire.
 fn due(from: Timestamp, until: Timestamp, now: Timestamp) -> Option<&'static Advice> {
     let (lifetime, left) = (until.duration_since(from), until.duration_since(now));
     if left < (lifetime / 20).min(DAY * 3) {

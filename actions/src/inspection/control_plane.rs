@@ -1,6 +1,6 @@
 //! Checks etcd and its backups, deprecated APIs, and the HTTP services of the configuration.
 
-use super::facts::{ENDPOINTS, ETCD_SPACE, Facts, OLD_APIS};
+use super::facts::{ClusterFacts, ENDPOINTS, ETCD_SPACE, OLD_APIS};
 use super::finding::{Advice, Finding, advice};
 use crate::json::has_condition;
 use crate::objects::text;
@@ -33,7 +33,8 @@ static NO_BACKUP: Advice = advice(
     "NoRecentEtcdBackup",
     "etcd has no recent backup",
     "If the control plane is lost, all objects of the cluster are lost with it.",
-    "`etcd-snapshot` saves one now, or regularly with `--schedule`. Accept this finding if another tool does it.",
+    "Run `etcd-snapshot` for a backup; add `--schedule` to repeat it. \
+     Accept this finding if another tool makes backups.",
     "etcd-snapshot",
 );
 static REMOVED: Advice = advice(
@@ -49,12 +50,12 @@ static SILENT: Advice = advice(
     "EndpointDoesNotAnswer",
     "Services that do not answer",
     "Runbooks and people need this service.",
-    "Check the service, its address in `[[cluster.endpoint]]`, and the network between.",
+    "Check the service, its address in `[[cluster.endpoint]]`, and the network connection.",
     "",
 );
 
 /// Checks the etcd pods and their backups. Managed clusters show no etcd pods.
-pub(super) fn etcd(facts: &Facts) -> Vec<Finding> {
+pub(super) fn etcd(facts: &ClusterFacts) -> Vec<Finding> {
     let is_etcd = |pod: &&Value| {
         pod["metadata"]["namespace"] == "kube-system" && pod["metadata"]["labels"]["component"] == "etcd"
     };
@@ -84,7 +85,7 @@ pub(super) fn etcd(facts: &Facts) -> Vec<Finding> {
     found
 }
 
-pub(super) fn apis(facts: &Facts) -> Vec<Finding> {
+pub(super) fn apis(facts: &ClusterFacts) -> Vec<Finding> {
     let Some(next) = minor(&facts.version).map(|minor| minor + 1) else { return Vec::new() };
     let finding = |object: &Value| {
         let label = |name: &str| text(object, &format!("/sample/labels/{name}"));
@@ -101,6 +102,6 @@ pub(super) fn minor(version: &str) -> Option<u32> {
     version.split('.').nth(1)?.trim_end_matches('+').parse().ok()
 }
 
-pub(super) fn endpoints(facts: &Facts) -> Vec<Finding> {
+pub(super) fn endpoints(facts: &ClusterFacts) -> Vec<Finding> {
     facts.all(ENDPOINTS).map(|endpoint| SILENT.at(endpoint, text(endpoint, "/error"))).collect()
 }

@@ -1,6 +1,6 @@
 //! Finds objects that were changed without approval.
 
-use super::facts::{DRIFT, Facts};
+use super::facts::{ClusterFacts, DRIFT};
 use super::finding::{Advice, Finding, advice};
 use crate::objects::text;
 
@@ -16,6 +16,6 @@ static CHANGED: Advice = advice(
     "restore",
 );
 
-pub(super) fn drift(facts: &Facts) -> Vec<Finding> {
+pub(super) fn drift(facts: &ClusterFacts) -> Vec<Finding> {
     facts.all(DRIFT).map(|object| CHANGED.at(object, text(object, "/change"))).collect()
 }

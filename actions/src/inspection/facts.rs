@@ -1,7 +1,7 @@
 //! Reads the objects and metrics that the inspection checks need.
 
 use super::period;
-use crate::cluster::{Cluster, ClusterError, Resource, Right, Verb, may};
+use crate::cluster::{Cluster, ClusterError, RbacResource, Right, Verb, may};
 use crate::outside::CallError;
 use futures::future::join_all;
 use http::Method;
@@ -48,13 +48,13 @@ const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(10);
 pub fn rights() -> Vec<Right> {
     let kinds = KINDS.into_iter().filter(|(kind, ..)| *kind != "Secret");
     let resource = |(_, version, plural): (_, &'static str, _)| {
-        Resource(version.split_once('/').map_or("", |(group, _)| group), plural)
+        RbacResource(version.split_once('/').map_or("", |(group, _)| group), plural)
     };
     kinds.flat_map(|kind| may([Verb::List], [resource(kind)])).collect()
 }
 
 #[derive(Default)]
-pub(super) struct Facts {
+pub(super) struct ClusterFacts {
     pub now: Timestamp,
     /// The version of the API server, such as `v1.36.1`.
     pub version: String,
@@ -62,7 +62,7 @@ pub(super) struct Facts {
     pub objects: BTreeMap<&'static str, BTreeMap<String, Vec<Value>>>,
 }
 
-impl Facts {
+impl ClusterFacts {
     pub fn add(&mut self, kind: &'static str, objects: Vec<Value>) {
         let all = self.objects.entry(kind).or_default();
         for object in objects {

@@ -21,7 +21,7 @@ pub use finding::{Advice, Finding};
 
 use crate::cluster::{Cluster, ClusterError};
 use crate::secret::hide;
-use facts::{API_SERVER, DRIFT, ENDPOINTS, ETCD_SPACE, Facts, OLD_APIS, read};
+use facts::{API_SERVER, ClusterFacts, DRIFT, ENDPOINTS, ETCD_SPACE, OLD_APIS, read};
 use futures::future::join_all;
 use jiff::Timestamp;
 use ledger::Ledger;
@@ -35,7 +35,7 @@ pub struct Check {
     pub about: &'static str,
     /// The kinds of objects and the other facts that the check reads.
     needs: &'static [&'static str],
-    find: fn(&Facts) -> Vec<Finding>,
+    find: fn(&ClusterFacts) -> Vec<Finding>,
 }
 
 #[rustfmt::skip]
@@ -43,7 +43,7 @@ pub static CHECKS: &[Check] = &[
     Check { name: "nodes", about: "nodes that are not ready, or that report a problem", needs: &["Node"], find: node::nodes },
     Check { name: "etcd", about: "an etcd that is down, nearly full, or has no recent backup", needs: &["Pod", "CronJob", ETCD_SPACE], find: control_plane::etcd },
     Check { name: "certificates", about: "certificates that expire soon", needs: &["Certificate", "Secret", API_SERVER], find: certificate::certificates },
-    Check { name: "endpoints", about: "services of petrel.toml that do not answer", needs: &[ENDPOINTS], find: control_plane::endpoints },
+    Check { name: "endpoints", about: "services in petrel.toml that do not answer", needs: &[ENDPOINTS], find: control_plane::endpoints },
     Check { name: "quotas", about: "quotas that are nearly used up", needs: &["ResourceQuota"], find: capacity::quotas },
     Check { name: "addresses", about: "address ranges that are nearly used up", needs: &["Node", "Pod", "Service", "ServiceCIDR"], find: capacity::addresses },
     Check { name: "apis", about: "programs that use APIs which the next Kubernetes version removes", needs: &[OLD_APIS], find: control_plane::apis },
@@ -63,7 +63,7 @@ pub fn check(name: &str) -> Option<&'static Check> {
 }
 
 #[derive(Debug)]
-pub struct Outcome {
+pub struct CheckOutcome {
     pub check: String,
     pub took: Duration,
     /// The findings, or the reason why the check could not run.
@@ -77,8 +77,8 @@ pub async fn inspect(
     ledger: Option<&Ledger>,
     checks: &[&'static Check],
     now: Timestamp,
-) -> Result<Vec<Outcome>, ClusterError> {
-    let mut facts = Facts { now, version: cluster.version().await?, objects: BTreeMap::new() };
+) -> Result<Vec<CheckOutcome>, ClusterError> {
+    let mut facts = ClusterFacts { now, version: cluster.version().await?, objects: BTreeMap::new() };
     let needs: BTreeSet<&'static str> = checks.iter().flat_map(|check| check.needs).copied().collect();
     let reading = needs.into_iter().map(|kind| async move {
         let began = Instant::now();
@@ -97,7 +97,7 @@ pub async fn inspect(
             None => Ok((check.find)(&facts)),
         };
         let took = needed().map(|(_, took)| *took).max().unwrap_or_default() + began.elapsed();
-        Outcome { check: check.name.into(), took, found }
+        CheckOutcome { check: check.name.into(), took, found }
     };
     Ok(checks.iter().map(outcome).collect())
 }

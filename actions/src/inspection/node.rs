@@ -1,7 +1,7 @@
 //! Checks the conditions of nodes, including those that node-problem-detector adds.
 
 use super::control_plane::minor;
-use super::facts::Facts;
+use super::facts::ClusterFacts;
 use super::finding::{Advice, Finding, advice};
 use crate::json::items;
 use crate::objects::text;
@@ -33,7 +33,7 @@ static OLD_KUBELET: Advice = advice(
     "drain",
 );
 
-pub(super) fn nodes(facts: &Facts) -> Vec<Finding> {
+pub(super) fn nodes(facts: &ClusterFacts) -> Vec<Finding> {
     let mut found = Vec::new();
     for node in facts.all("Node") {
         let conditions = || items(&node["status"]["conditions"]);
@@ -49,7 +49,7 @@ pub(super) fn nodes(facts: &Facts) -> Vec<Finding> {
         if let (Some(kubelet_minor), Some(minor)) = (minor(&kubelet), minor(&facts.version))
             && kubelet_minor + 3 <= minor
         {
-            found.push(OLD_KUBELET.at(node, format!("{kubelet}, and the API server has {}", facts.version)));
+            found.push(OLD_KUBELET.at(node, format!("kubelet {kubelet}, API server {}", facts.version)));
         }
     }
     found

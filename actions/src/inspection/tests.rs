@@ -5,8 +5,11 @@ use serde_json::{Value, json};
 
 /// Runs a check and returns one line per finding. Objects are pairs of kind and content.
 fn found(check: &str, objects: &[(&'static str, Value)]) -> Vec<String> {
-    let mut facts =
-        Facts { now: "2026-12-24T00:00:00Z".parse().unwrap(), version: "v1.36.1".into(), ..Facts::default() };
+    let mut facts = ClusterFacts {
+        now: "2026-12-24T00:00:00Z".parse().unwrap(),
+        version: "v1.36.1".into(),
+        ..ClusterFacts::default()
+    };
     for (kind, object) in objects {
         let mut object = object.clone();
         object["kind"] = json!(kind);
@@ -78,7 +81,7 @@ fn only_workloads_behind_a_service_need_probes_several_pods_and_a_budget() {
         [
             "SinglePod single: 1 pod",
             "NoDisruptionBudget bare: 3 pods",
-            "BudgetBlocksDrains safe: all 3 pods must stay"
+            "BudgetBlocksDrains safe: none of the 3 pods may be evicted"
         ]
     );
     let probes = found("probes", &objects);
@@ -124,7 +127,10 @@ fn a_service_needs_a_ready_pod() {
     let objects = [service("a"), service("b"), service("c"), no_selector, pod("a", true), pod("b", false)];
     assert_eq!(
         found("services", &objects),
-        ["ServiceWithoutPods b: none of its pods is ready", "ServiceWithoutPods c: no pod has its labels"]
+        [
+            "ServiceWithoutPods b: none of its pods is ready",
+            "ServiceWithoutPods c: no pod matches its selector"
+        ]
     );
 }
 
@@ -158,7 +164,7 @@ fn nodes_report_faults_of_the_kubelet_and_of_node_problem_detector() {
         [
             "NodeIsNotReady dead: Ready: x",
             "NodeReportsProblem ill: KernelDeadlock: x; CalicoReady: x",
-            "KubeletTooOld ill: v1.33.2, and the API server has v1.36.1"
+            "KubeletTooOld ill: kubelet v1.33.2, API server v1.36.1"
         ]
     );
 }

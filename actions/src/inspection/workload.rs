@@ -1,6 +1,6 @@
 //! Checks workloads, and their Services, disruption budgets and autoscalers.
 
-use super::facts::{Facts, namespace};
+use super::facts::{ClusterFacts, namespace};
 use super::finding::{Advice, Finding, advice};
 use crate::json::{has_condition, items};
 use crate::objects::{Selector, controller, text};
@@ -16,7 +16,7 @@ static NO_LIMITS: Advice = advice(
     "Containers without requests or memory limit",
     "Without requests, the scheduler puts too many pods on a node. Without a memory limit, one leak can take down all pods \
      of a node.",
-    "Set them. `rightsize` recommends values from the past usage.",
+    "Set the missing values. `rightsize` recommends values from the past usage.",
     "set-resources",
 );
 static NO_PROBE: Advice = advice(
@@ -86,7 +86,7 @@ static CANNOT_SCALE: Advice = advice(
 );
 
 /// Returns all workloads outside of system namespaces, each with its pod template.
-pub(super) fn workloads(facts: &Facts) -> impl Iterator<Item = (&Value, &Value)> {
+pub(super) fn workloads(facts: &ClusterFacts) -> impl Iterator<Item = (&Value, &Value)> {
     let all = KINDS.into_iter().flat_map(|kind| facts.all(kind));
     all.filter(|object| !SYSTEM.contains(&namespace(object))).map(|object| {
         let spec = &object["spec"];
@@ -96,7 +96,7 @@ pub(super) fn workloads(facts: &Facts) -> impl Iterator<Item = (&Value, &Value)>
 }
 
 /// Returns the workloads that receive requests from a Service.
-fn served(facts: &Facts) -> impl Iterator<Item = (&Value, &Value)> {
+fn served(facts: &ClusterFacts) -> impl Iterator<Item = (&Value, &Value)> {
     workloads(facts).filter(|(object, template)| {
         let services = facts.beside(object, "Service");
         services.iter().any(|service| selects(service, &template["metadata"]["labels"]))
@@ -125,7 +125,7 @@ fn containers<'a>(
     workloads.filter_map(finding).collect()
 }
 
-pub(super) fn limits(facts: &Facts) -> Vec<Finding> {
+pub(super) fn limits(facts: &ClusterFacts) -> Vec<Finding> {
     containers(workloads(facts), &NO_LIMITS, |pod, container| {
         let wanted = [("requests", "cpu"), ("requests", "memory"), ("limits", "memory")];
         let is_missing = |(what, of): &(&str, &str)| {
@@ -140,7 +140,7 @@ pub(super) fn limits(facts: &Facts) -> Vec<Finding> {
     })
 }
 
-pub(super) fn probes(facts: &Facts) -> Vec<Finding> {
+pub(super) fn probes(facts: &ClusterFacts) -> Vec<Finding> {
     containers(served(facts), &NO_PROBE, |_, container| {
         // A container without ports, such as a log shipper, receives no requests.
         let has_port = items(&container["ports"]).next().is_some();
@@ -148,7 +148,7 @@ pub(super) fn probes(facts: &Facts) -> Vec<Finding> {
     })
 }
 
-pub(super) fn replicas(facts: &Facts) -> Vec<Finding> {
+pub(super) fn replicas(facts: &ClusterFacts) -> Vec<Finding> {
     let mut found = Vec::new();
     for (object, template) in served(facts).filter(|(object, _)| object["kind"] != "DaemonSet") {
         let has_budget = facts.beside(object, "PodDisruptionBudget").iter().any(|budget| {
@@ -165,15 +165,15 @@ pub(super) fn replicas(facts: &Facts) -> Vec<Finding> {
     for budget in facts.all("PodDisruptionBudget") {
         let number = |name: &str| budget["status"][name].as_u64().unwrap_or(0);
         let pods = number("expectedPods");
-        // A budget should allow no disruption while some of its pods are not ready.
+        // Check only budgets whose pods are all ready. Otherwise zero disruptions are normal.
         if pods > 0 && number("currentHealthy") >= pods && number("disruptionsAllowed") == 0 {
-            found.push(BLOCKS_DRAINS.at(budget, format!("all {pods} pods must stay")));
+            found.push(BLOCKS_DRAINS.at(budget, format!("none of the {pods} pods may be evicted")));
         }
     }
     found
 }
 
-pub(super) fn images(facts: &Facts) -> Vec<Finding> {
+pub(super) fn images(facts: &ClusterFacts) -> Vec<Finding> {
     let mut found = containers(workloads(facts), &NO_VERSION, |_, container| {
         let image = text(container, "/image");
         (!has_version(&image)).then_some(image)
@@ -206,7 +206,7 @@ fn workload_of(pod: &Value) -> Value {
     json!({"kind": kind, "metadata": {"name": name, "namespace": namespace(pod)}})
 }
 
-pub(super) fn services(facts: &Facts) -> Vec<Finding> {
+pub(super) fn services(facts: &ClusterFacts) -> Vec<Finding> {
     let is_ready = |pod: &&Value| has_condition(pod, "Ready");
     let has_selector = |service: &&Value| {
         service["spec"]["selector"].as_object().is_some_and(|selector| !selector.is_empty())
@@ -215,14 +215,14 @@ pub(super) fn services(facts: &Facts) -> Vec<Finding> {
         let pods = facts.beside(service, "Pod").iter();
         let mut pods = pods.filter(|pod| selects(service, &pod["metadata"]["labels"])).peekable();
         if pods.peek().is_none() {
-            return Some(NO_POD.at(service, "no pod has its labels"));
+            return Some(NO_POD.at(service, "no pod matches its selector"));
         }
         (!pods.any(|pod| is_ready(&pod))).then(|| NO_POD.at(service, "none of its pods is ready"))
     };
     facts.all("Service").filter(has_selector).filter_map(finding).collect()
 }
 
-pub(super) fn autoscalers(facts: &Facts) -> Vec<Finding> {
+pub(super) fn autoscalers(facts: &ClusterFacts) -> Vec<Finding> {
     let finding = |autoscaler: &Value| {
         let fails = |one: &&Value| {
             let is_about_scaling = one["type"] == "AbleToScale" || one["type"] == "ScalingActive";

@@ -34,11 +34,11 @@ pub fn account(series: &Series, forecast: &Forecast) -> Vec<(&'static str, Strin
                 backtest.steps
             ),
         ),
-        ("baseline", format!("{} (the past repeated)", errors(&backtest.baseline))),
+        ("baseline", format!("{} (if past values are simply repeated)", errors(&backtest.baseline))),
         (
             "coverage",
             format!(
-                "{:.0} % in the 80 % interval, {:.0} % in the 95 % one",
+                "{:.0} % in the 80 % interval, {:.0} % in the 95 % interval",
                 backtest.coverage80 * 100.0,
                 backtest.coverage95 * 100.0
             ),
@@ -111,6 +111,6 @@ mod tests {
         assert!(said("seasons").starts_with("every day ("), "{lines:?}");
         assert!(said("trend changes").starts_with("2026-01-1") && said("trend changes").contains("a day)"));
         assert!(said("backtest").contains("MASE") && said("baseline").contains("repeated"));
-        assert!(said("methods").contains('%') && said("coverage").contains("95 % one"));
+        assert!(said("methods").contains('%') && said("coverage").contains("95 % interval"));
     }
 }

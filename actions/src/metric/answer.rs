@@ -42,7 +42,7 @@ pub struct Sample {
 
 /// The values of a Prometheus series over time.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Line {
+pub struct TimeSeries {
     pub labels: BTreeMap<String, String>,
     /// Pairs of Unix time in seconds and value, oldest first. Missing samples are left out.
     pub points: Vec<(i64, f64)>,
@@ -53,7 +53,7 @@ pub struct Line {
 /// The crate `prometheus-http-query` has a similar type, but without warnings.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Envelope {
+pub(super) struct PrometheusResponse {
     status: String,
     data: Option<Data>,
     #[serde(default)]
@@ -78,7 +78,7 @@ impl QueryOrigin<'_> {
         if matches!(status, 401 | 403) {
             return Err(MetricError::SignIn { cluster, status });
         }
-        let envelope = match serde_json::from_slice::<Envelope>(body) {
+        let envelope = match serde_json::from_slice::<PrometheusResponse>(body) {
             Ok(envelope) => envelope,
             Err(error) => {
                 let text: String = String::from_utf8_lossy(body).chars().take(120).collect();

@@ -2,7 +2,7 @@
 
 use super::client::Prometheus;
 use super::error::MetricError;
-use forecast::capacity::hpa::{Record, eligible};
+use forecast::capacity::hpa::{BacktestAccuracy, eligible};
 use forecast::{Forecast, Series};
 use jiff::Timestamp;
 use std::time::Duration;
@@ -43,7 +43,7 @@ impl Band {
     fn of(series: &Series, forecast: &Forecast) -> Option<Band> {
         let backtest = &forecast.backtest;
         let (mape, wape) = (backtest.errors.mape, backtest.errors.wape);
-        eligible(&Record { mape, wape, coverage: backtest.coverage95 }).ok()?;
+        eligible(&BacktestAccuracy { mape, wape, coverage: backtest.coverage95 }).ok()?;
         let interval = forecast.interval(LEVEL);
         let bounds = interval.lower.iter().zip(&interval.upper);
         let usual = |(expected, (lowest, highest)): (&f64, (&f64, &f64))| Usual {

@@ -1,7 +1,7 @@
 //! A client for the Prometheus API, based on the crate `prometheus-http-query`.
 //! Adds warnings about incomplete results, a size limit, and long time ranges in several requests.
 
-use super::answer::{self, Line, Measured, QueryOrigin, Reading, Sample};
+use super::answer::{self, Measured, QueryOrigin, Reading, Sample, TimeSeries};
 use super::config::PrometheusConfig;
 use super::error::{MetricError, Result};
 use super::range::Range;
@@ -67,7 +67,7 @@ impl Prometheus {
     }
 
     /// Returns the values of all matching series over time. Long ranges need several requests.
-    pub async fn range(&self, query: &str, range: Range) -> Result<Measured<Vec<Line>>> {
+    pub async fn range(&self, query: &str, range: Range) -> Result<Measured<Vec<TimeSeries>>> {
         let (mut lines, mut warnings, mut room) = (BTreeMap::new(), Vec::new(), ANSWER_LIMIT);
         for (start, end) in range.pieces() {
             let piece = QueryTime::Through { start, end, step: range.step() };
@@ -76,7 +76,7 @@ impl Prometheus {
             warnings
                 .extend(more.into_iter().filter(|warning| !warnings.contains(warning)).collect::<Vec<_>>());
         }
-        let data = lines.into_iter().map(|(labels, points)| Line { labels, points }).collect();
+        let data = lines.into_iter().map(|(labels, points)| TimeSeries { labels, points }).collect();
         Ok(Measured { data, warnings })
     }
 

@@ -67,7 +67,7 @@ impl PrometheusConfig {
     pub fn check(&self) -> Result<(), String> {
         self.login().check()?;
         if self.timeout_s == 0 {
-            return Err("timeout_s = 0 leaves no time to answer; at least 1".into());
+            return Err("timeout_s = 0 leaves no time to answer; set it to at least 1".into());
         }
         if let Some(name) = self.labels.keys().find(|name| !template::is_label(name)) {
             return Err(format!("labels: '{name}' is not a valid label name"));

@@ -10,7 +10,8 @@ pub enum MetricError {
     #[error("prometheus of {cluster}: {why}")]
     Config { cluster: String, why: String },
     #[error(
-        "prometheus of {cluster} did not answer: {why}; check [cluster.prometheus] url, and that it runs"
+        "prometheus of {cluster} did not answer: {why}; check [cluster.prometheus] url, and \
+         that Prometheus is running"
     )]
     Unreachable { cluster: String, why: String },
     #[error("prometheus of {cluster} did not answer within {seconds} s; query less data, or raise timeout_s")]

@@ -3,7 +3,7 @@
 use super::client::Prometheus;
 use super::error::Result;
 use super::range::{Range, SETTLED};
-use super::template::Scope;
+use super::template::MetricScope;
 use crate::objects::duration;
 use forecast::{Forecast, Options, Refusal, Series, forecast};
 use jiff::Timestamp;
@@ -12,7 +12,7 @@ use std::time::Duration;
 const DAY: Duration = Duration::from_secs(86_400);
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct History {
+pub struct MetricHistory {
     pub promql: String,
     /// The samples. `None` if Prometheus has none.
     pub series: Option<Series>,
@@ -53,7 +53,7 @@ pub enum NoForecast {
 /// The newest sample may be at most this many steps old.
 const STALE_STEPS: u64 = 12;
 
-impl History {
+impl MetricHistory {
     /// Computes the forecast. Call this outside of async tasks, because it needs much CPU time.
     pub fn forecast(self, horizon: Duration, now: Timestamp) -> Result<(Series, Forecast), NoForecast> {
         let (_, step) = resolution(horizon);
@@ -67,7 +67,7 @@ impl History {
         let steps = (horizon.as_secs() / step.as_secs()) as usize;
         match forecast(&series, &Options::horizon(steps)) {
             Ok(forecast) => Ok((series, forecast)),
-            // Report the limit as a duration, because people do not know the steps.
+            // Report the limit as a duration, because people do not know the length of a step.
             Err(Refusal::TooShort { have, need }) => {
                 let lasting = |points: usize| duration((points as u64 * step.as_secs()) as i64);
                 let horizon = duration(horizon.as_secs() as i64);
@@ -84,23 +84,23 @@ impl Prometheus {
     pub async fn history(
         &self,
         metric: &str,
-        scope: Scope<'_>,
+        scope: MetricScope<'_>,
         horizon: Duration,
         now: Timestamp,
-    ) -> Result<History> {
+    ) -> Result<MetricHistory> {
         let (_, step) = resolution(horizon);
         let promql = self.metric(metric, scope, step)?.promql;
         self.past(promql, horizon, now).await
     }
 
     /// Reads the history of a PromQL query that returns one series.
-    pub async fn past(&self, promql: String, horizon: Duration, now: Timestamp) -> Result<History> {
+    pub async fn past(&self, promql: String, horizon: Duration, now: Timestamp) -> Result<MetricHistory> {
         let (length, step) = resolution(horizon);
         // Skip the newest samples. Incomplete data would look like a sudden drop.
         let range = Range::before(now - SETTLED, length, step);
         let answer = self.line(&promql, range).await?;
         let newest = answer.data.iter().rev().find(|(_, value)| value.is_finite()).map(|(at, _)| *at);
-        Ok(History { promql, series: range.series(&answer.data), newest, warnings: answer.warnings })
+        Ok(MetricHistory { promql, series: range.series(&answer.data), newest, warnings: answer.warnings })
     }
 }
 

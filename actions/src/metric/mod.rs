@@ -17,14 +17,14 @@ mod unit;
 mod workload;
 
 pub use account::{account, moment};
-pub use answer::{Line, Measured, Reading, Sample};
+pub use answer::{Measured, Reading, Sample, TimeSeries};
 pub use band::{Band, Usual};
 pub use client::Prometheus;
 pub use config::{PrometheusConfig, QueryConfig};
 pub use error::MetricError;
-pub use history::{History, NoForecast, resolution};
+pub use history::{MetricHistory, NoForecast, resolution};
 pub use look::PrometheusHealth;
 pub use range::{Range, SETTLED};
-pub use template::{CLUSTER, METRICS, Scope, check_template};
+pub use template::{CLUSTER, METRICS, MetricScope, check_template};
 pub use unit::{amount, digits};
 pub use workload::Metric;

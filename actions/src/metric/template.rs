@@ -17,12 +17,12 @@ pub const METRICS: &[&str] = &[
     "memory-limits",
 ];
 
-/// The kind of a [`Scope`] for a whole cluster. Only `cpu` and `memory` support it.
+/// The kind of a [`MetricScope`] for a whole cluster. Only `cpu` and `memory` support it.
 pub const CLUSTER: &str = "Cluster";
 
 /// The objects that a query measures: a workload, a namespace (`Namespace`), or a cluster.
 #[derive(Clone, Copy, Debug)]
-pub struct Scope<'a> {
+pub struct MetricScope<'a> {
     pub kind: &'a str,
     pub namespace: &'a str,
     pub name: &'a str,
@@ -33,17 +33,17 @@ pub struct Scope<'a> {
 const SUFFIX: &str = "[bcdfghjklmnpqrstvwxz2456789]+";
 
 /// Fills in a template. `labels` must be valid PromQL.
-pub(super) fn fill(template: &str, scope: Scope<'_>, window: Duration, labels: &str) -> String {
+pub(super) fn fill(template: &str, scope: MetricScope<'_>, window: Duration, labels: &str) -> String {
     let mut out = String::with_capacity(template.len() + 64);
     for piece in pieces(template) {
         match piece {
-            Piece::Text(text) => out.push_str(text),
-            Piece::Place { name: "namespace", .. } => out.push_str(&in_quotes(scope.namespace)),
-            Piece::Place { name: "name", .. } => out.push_str(&in_quotes(scope.name)),
-            Piece::Place { name: "pods", .. } => out.push_str(&in_quotes(&pods(scope))),
-            Piece::Place { name: "window", .. } => out.push_str(&format!("{}s", window.as_secs())),
-            Piece::Place { name: "labels", .. } => out.push_str(labels),
-            Piece::Place { name, .. } => out.push_str(&format!("${name}")),
+            TemplatePart::Text(text) => out.push_str(text),
+            TemplatePart::Place { name: "namespace", .. } => out.push_str(&in_quotes(scope.namespace)),
+            TemplatePart::Place { name: "name", .. } => out.push_str(&in_quotes(scope.name)),
+            TemplatePart::Place { name: "pods", .. } => out.push_str(&in_quotes(&pods(scope))),
+            TemplatePart::Place { name: "window", .. } => out.push_str(&format!("{}s", window.as_secs())),
+            TemplatePart::Place { name: "labels", .. } => out.push_str(labels),
+            TemplatePart::Place { name, .. } => out.push_str(&format!("${name}")),
         }
     }
     out
@@ -107,7 +107,7 @@ pub(super) fn usual(metric: &str, kind: &str) -> Option<&'static str> {
 
 /// Returns a regular expression for a workload's pods, including pods of earlier revisions.
 /// PromQL matches it against the whole pod name.
-fn pods(scope: Scope<'_>) -> String {
+fn pods(scope: MetricScope<'_>) -> String {
     let name = in_pattern(scope.name);
     match scope.kind {
         "Namespace" => ".*".into(),
@@ -167,18 +167,18 @@ pub(super) fn check(metric: &str, promql: &str) -> Result<(), String> {
 pub fn check_template(promql: &str) -> Result<(), String> {
     for piece in pieces(promql) {
         match piece {
-            Piece::Text(_)
-            | Piece::Place { name: "namespace" | "name" | "pods", quote: Some('"') }
-            | Piece::Place { name: "window" | "labels", quote: None } => {}
-            Piece::Place { name: name @ ("namespace" | "name" | "pods"), .. } => {
-                return Err(format!("${name} must stand in double quotes"));
+            TemplatePart::Text(_)
+            | TemplatePart::Place { name: "namespace" | "name" | "pods", quote: Some('"') }
+            | TemplatePart::Place { name: "window" | "labels", quote: None } => {}
+            TemplatePart::Place { name: name @ ("namespace" | "name" | "pods"), .. } => {
+                return Err(format!("${name} must be in double quotes"));
             }
-            Piece::Place { name: name @ ("window" | "labels"), .. } => {
-                return Err(format!("${name} must not stand in quotes"));
+            TemplatePart::Place { name: name @ ("window" | "labels"), .. } => {
+                return Err(format!("${name} must not be in quotes"));
             }
-            Piece::Place { name, .. } => {
+            TemplatePart::Place { name, .. } => {
                 return Err(format!(
-                    "there is no ${name}; there are $namespace, $name, $pods, $window and $labels"
+                    "there is no ${name}; use $namespace, $name, $pods, $window and $labels"
                 ));
             }
         }
@@ -186,7 +186,7 @@ pub fn check_template(promql: &str) -> Result<(), String> {
     Ok(())
 }
 
-enum Piece<'a> {
+enum TemplatePart<'a> {
     Text(&'a str),
     /// A placeholder such as `$name`, and the quotes around it.
     Place {
@@ -197,7 +197,7 @@ enum Piece<'a> {
 
 /// Splits a template into text and placeholders.
 /// A `$` without a letter after it is text, because regular expressions end with `$`.
-fn pieces(template: &str) -> Vec<Piece<'_>> {
+fn pieces(template: &str) -> Vec<TemplatePart<'_>> {
     let (mut pieces, mut quote, mut text) = (Vec::new(), None, 0);
     let mut letters = template.char_indices();
     while let Some((at, letter)) = letters.next() {
@@ -211,8 +211,8 @@ fn pieces(template: &str) -> Vec<Piece<'_>> {
                 let rest = &template[at + 1..];
                 let length = rest.bytes().take_while(u8::is_ascii_alphabetic).count();
                 if length > 0 {
-                    pieces.push(Piece::Text(&template[text..at]));
-                    pieces.push(Piece::Place { name: &rest[..length], quote });
+                    pieces.push(TemplatePart::Text(&template[text..at]));
+                    pieces.push(TemplatePart::Place { name: &rest[..length], quote });
                     text = at + 1 + length;
                     letters.nth(length - 1);
                 }
@@ -220,7 +220,7 @@ fn pieces(template: &str) -> Vec<Piece<'_>> {
             _ => {}
         }
     }
-    pieces.push(Piece::Text(&template[text..]));
+    pieces.push(TemplatePart::Text(&template[text..]));
     pieces
 }
 
@@ -232,9 +232,9 @@ mod tests {
     fn placeholders_are_checked_for_their_position() {
         let flaw = |promql: &str| check("a", promql).err();
         assert_eq!(flaw(r#"m{a="$name",b=~"x$",c="\"$name"}[$window]"#), None);
-        assert!(flaw("m{a='$name'}").unwrap().contains("must stand in double quotes"));
-        assert!(flaw("m{a=\"b\"$name}").unwrap().contains("must stand in double quotes"));
-        assert!(flaw("m{a=\"$window\"}").unwrap().contains("must not stand in quotes"));
+        assert!(flaw("m{a='$name'}").unwrap().contains("must be in double quotes"));
+        assert!(flaw("m{a=\"b\"$name}").unwrap().contains("must be in double quotes"));
+        assert!(flaw("m{a=\"$window\"}").unwrap().contains("must not be in quotes"));
         assert!(flaw("m{a=\"$pod\"}").unwrap().contains("there is no $pod;"));
         assert!(flaw(" ").unwrap().contains("promql is empty"));
     }
@@ -242,7 +242,8 @@ mod tests {
     #[test]
     fn the_pattern_matches_only_pods_of_the_workload() {
         let owns = |kind: &str, pod: &str| {
-            let pattern = format!("^(?:{})$", pods(Scope { kind, namespace: "shop", name: "checkout" }));
+            let pattern =
+                format!("^(?:{})$", pods(MetricScope { kind, namespace: "shop", name: "checkout" }));
             regex::Regex::new(&pattern).unwrap().is_match(pod)
         };
         assert!(owns("Deployment", "checkout-7d9f8c5b4-x2k4q"));

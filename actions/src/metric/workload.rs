@@ -4,7 +4,7 @@ use super::{
     client::Prometheus,
     config::QueryConfig,
     error::MetricError,
-    template::{METRICS, Scope, fill, in_quotes, usual},
+    template::{METRICS, MetricScope, fill, in_quotes, usual},
 };
 use forecast::capacity::rightsize::{MARGIN, Resource};
 use std::time::Duration;
@@ -21,7 +21,7 @@ const LEAST_WINDOW: Duration = Duration::from_secs(300);
 
 impl Prometheus {
     /// Returns the query for a metric of a workload. `step` is the time between samples.
-    pub fn metric(&self, name: &str, scope: Scope<'_>, step: Duration) -> Result<Metric, MetricError> {
+    pub fn metric(&self, name: &str, scope: MetricScope<'_>, step: Duration) -> Result<Metric, MetricError> {
         let own = self.config().queries.iter().find(|query| query.fits(name, scope.kind));
         let template = own.map(|query| query.promql.as_str()).or_else(|| usual(name, scope.kind));
         let template = template.ok_or_else(|| MetricError::NoQuery {
@@ -33,13 +33,13 @@ impl Prometheus {
     }
 
     /// Replaces the placeholders of a query. `step` is the time between samples.
-    pub fn query(&self, template: &str, scope: Scope<'_>, step: Duration) -> String {
+    pub fn query(&self, template: &str, scope: MetricScope<'_>, step: Duration) -> String {
         fill(template, scope, step.max(LEAST_WINDOW), &self.labels())
     }
 
     /// Returns a query for the `cpu` or `memory` usage of each container.
     /// The result has one series per pod and container.
-    pub(crate) fn each_container(&self, resource: &str, scope: Scope<'_>, step: Duration) -> String {
+    pub(crate) fn each_container(&self, resource: &str, scope: MetricScope<'_>, step: Duration) -> String {
         let template = match resource {
             "memory" => {
                 r#"max by (pod, container) (container_memory_working_set_bytes{$labels namespace="$namespace",pod=~"$pods",container!="",container!="POD"})"#
@@ -100,11 +100,11 @@ mod tests {
         Prometheus::new("lab", parsed(&format!("url = 'http://127.0.0.1:1'\n{more}")))
     }
 
-    fn scope<'a>(kind: &'a str, name: &'a str) -> Scope<'a> {
-        Scope { kind, namespace: "shop", name }
+    fn scope<'a>(kind: &'a str, name: &'a str) -> MetricScope<'a> {
+        MetricScope { kind, namespace: "shop", name }
     }
 
-    fn asked(more: &str, metric: &str, scope: Scope<'_>) -> String {
+    fn asked(more: &str, metric: &str, scope: MetricScope<'_>) -> String {
         prometheus(more).metric(metric, scope, STEP).unwrap().promql
     }
 

@@ -115,7 +115,8 @@ impl MaskedLines {
             all.push(secret.to_string());
             format!("{mark}{})", all.len() - 1)
         };
-        // Hide copies last. A requester chooses them, and could hide the name `password` with one.
+        // Hide copies of secrets last. Otherwise a requester could choose `password` as a secret,
+        // which would hide that field name and so reveal the field's value.
         mask(&mut object, &mut numbered);
         free_texts(&mut object, &mut |text| {
             let hide = |(label, part): (Option<&str>, &str)| {

@@ -1,7 +1,7 @@
 //! Hides secrets in objects (G12), by the same rules as `crate::secret` does in text.
 
 use crate::secret::{
-    Command, HIDDEN, ends_in_secret, find, is_no_secret, is_program, is_secret_below, is_secret_field,
+    CommandParser, HIDDEN, ends_in_secret, find, is_no_secret, is_program, is_secret_below, is_secret_field,
     is_secret_name, replace, secret_parts,
 };
 use serde_json::Value;
@@ -133,7 +133,7 @@ fn named(value: &str, hidden: Hidden<'_>) -> String {
 /// Hides secrets in a list of strings, which can be the words of a command.
 #[derive(Default)]
 struct ListMasker {
-    command: Command,
+    command: CommandParser,
     /// True if the previous word was an option such as `--token`, whose value comes next.
     is_value: bool,
 }
@@ -145,8 +145,8 @@ impl ListMasker {
                 mask(item, hidden);
                 continue;
             };
-            // A program without arguments looks like a password.
-            // With `exec` before it, `hidden` recognises a command, and can warn approvers.
+            // A program name without arguments looks like a password. Prefix it with `exec`, so
+            // that `hidden` recognises the command and can warn approvers.
             let hidden = &mut |secret: &str| match is_program(secret) {
                 true => hidden(&format!("exec {secret}")),
                 false => hidden(secret),

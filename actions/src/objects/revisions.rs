@@ -9,7 +9,7 @@ use serde_json::Value;
 
 /// A label that the Deployment controller adds to pods, but not to the template of the Deployment.
 const HASH_LABEL: &str = "pod-template-hash";
-/// ReplicaSets have this annotation if a Deployment used them again. Example: `1,3`.
+/// Annotation with the earlier revision numbers of a reused ReplicaSet, such as `1,3`.
 const EARLIER_NUMBERS: &str = "deployment.kubernetes.io/revision-history";
 const MOST: u32 = 500;
 
@@ -22,7 +22,7 @@ pub struct PodRevision {
     pub pods: u32,
     pub made: Timestamp,
     /// The first number that Kubernetes gave this revision.
-    /// A Deployment gives a revision a new number when it uses it again.
+    /// A revision gets a new number when its Deployment returns to it.
     pub first: u64,
 }
 

@@ -62,7 +62,7 @@ fn pattern(values: &Value) -> Option<Regex> {
     // Prefer the longest, because one secret can begin with another.
     texts.sort_by_key(|text| Reverse(text.len()));
     let escaped: Vec<String> = texts.iter().map(|text| regex::escape(text)).collect();
-    // Hide the rest of the word too, because a new password often continues the old one.
+    // Hide the rest of the word too, because a new password is often the old one plus a suffix.
     let pattern = Regex::new(&format!("(?:{})[A-Za-z0-9_-]*", escaped.join("|")));
     // If there are too many secrets for a pattern, each text counts as secret.
     pattern.or_else(|_| Regex::new("(?s).+")).ok()

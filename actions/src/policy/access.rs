@@ -31,8 +31,8 @@ impl Policy {
             Variables { who, action: "", cluster, labels, scope: Some(&scope), change: None, now, zone };
         let mut trial = Evaluation::new(&variables, &self.env);
         let refuses = |rule: &Rule| matches!(rule.then, Then::Refuse { .. });
-        // A condition on the query or the namespace has no result here.
-        // If a rule has such a condition, the person may be able to read something.
+        // Conditions on the query or the namespace cannot be evaluated here.
+        // Assume that a rule with such a condition lets the person read something.
         let first = self.rules.iter().filter(|rule| rule.actions.contains(QUERY)).find(|rule| {
             let matches = trial.known(rule.when.as_ref(), &rule.name, "matched");
             matches.unwrap_or(!refuses(rule))

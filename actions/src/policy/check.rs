@@ -164,7 +164,8 @@ impl<'a> ConditionChecker<'a> {
             let name = fields.first().map_or(root.to_string(), |field| format!("{root}.{field}"));
             if ONLY_FOR_CHANGES.contains(root) || ONLY_FOR_CHANGES.contains(&name.as_str()) {
                 let message = format!(
-                    "only changes have {name}; write separate rules for changes, for \"query\" and for incidents"
+                    "{name} exists only in rules for changes; \
+                     write separate rules for changes, for \"query\" and for incidents"
                 );
                 return Err(self.fault(node, message));
             }
@@ -259,7 +260,7 @@ impl<'a> ConditionChecker<'a> {
             other => path(other).is_some_and(|names| names == ["cluster", "labels", "production"]),
         };
         if is_label && values(with).iter().any(|value| is_text(value, "true")) {
-            let message = "clusters without this label count as production, but are not \"true\" here; \
+            let message = "clusters without this label count as production, but fail this comparison; \
                            write cluster.production";
             self.warnings.push(self.fault(variable, message));
         }
@@ -370,14 +371,14 @@ pub(super) fn clip(text: &str) -> String {
 }
 
 /// A sample request. Its values are used to find type errors in conditions.
-struct Sample {
+struct SampleRequest {
     who: Who,
     actor: Actor,
     plan: MaskedPlan,
     labels: BTreeMap<String, String>,
 }
 
-impl Sample {
+impl SampleRequest {
     fn variables(&self) -> Variables<'_> {
         Variables {
             who: &self.who,
@@ -402,7 +403,7 @@ impl Sample {
     }
 }
 
-static SAMPLE: LazyLock<Sample> = LazyLock::new(|| Sample {
+static SAMPLE: LazyLock<SampleRequest> = LazyLock::new(|| SampleRequest {
     who: Who { person: Person("ann".to_string()), groups: vec!["oncall".to_string()] },
     actor: "console:ann".parse().expect("a constant"),
     plan: MaskedPlan {

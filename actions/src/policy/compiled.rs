@@ -2,7 +2,7 @@
 
 use super::freeze::Freeze;
 use super::rule::{BREAK_GLASS, Cap, QUERY, Rule, Then};
-use super::types::{Access, Budgets, PolicyError, Who};
+use super::types::{Access, ErrorBudgets, PolicyError, Who};
 use crate::cluster::KubernetesUser;
 use cel::Env;
 use jiff::Timestamp;
@@ -28,7 +28,7 @@ pub struct Policy {
     pub(super) env: Arc<Env>,
     pub(super) warnings: Vec<PolicyError>,
     /// Error budgets of workloads that have an objective. A worker updates them.
-    pub(super) budgets: Arc<Budgets>,
+    pub(super) budgets: Arc<ErrorBudgets>,
     /// Current and future maintenance. A worker updates it. `None` if it was never read.
     pub(super) maintenance: Option<Arc<[Silence]>>,
 }
@@ -81,7 +81,7 @@ impl Policy {
         self.members.iter().any(|member| member.person == *person && !member.human)
     }
 
-    /// Returns whom unknown people should ask for access, as written in the policy file.
+    /// Returns the contact from the policy file whom unknown users should ask for access.
     pub fn contact(&self) -> Option<&str> {
         self.contact.as_deref()
     }

@@ -2,7 +2,7 @@
 //! The service can never permit what the policy refuses.
 
 use crate::json;
-use crate::webhook::{Receiver, Webhook};
+use crate::webhook::{Webhook, WebhookAddress};
 use jiff::Timestamp;
 use ledger::{Ask, MaskedPlan, RequestId};
 use serde::Deserialize;
@@ -23,7 +23,11 @@ struct ComplianceVerdict {
 }
 
 impl Compliance {
-    pub async fn new(to: &Receiver, secret: &str, optional_in: Vec<String>) -> Result<Compliance, String> {
+    pub async fn new(
+        to: &WebhookAddress,
+        secret: &str,
+        optional_in: Vec<String>,
+    ) -> Result<Compliance, String> {
         Ok(Compliance { webhook: Webhook::new(to, secret).await?, optional_in })
     }
 

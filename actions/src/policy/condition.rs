@@ -26,7 +26,7 @@ impl Condition {
         if text.len() > LONGEST {
             return Err(ConditionError {
                 offset: 0,
-                message: format!("a condition may have {LONGEST} bytes, this one has {}", text.len()),
+                message: format!("a condition may have at most {LONGEST} bytes; this has {}", text.len()),
             });
         }
         let program = env.compile(text).map_err(|errors| syntax(text, &errors))?;
@@ -41,7 +41,7 @@ impl Condition {
         let value = Value::resolve_val(&self.expression, context).map_err(|error| brief(&error))?;
         match value.downcast_ref::<CelBool>() {
             Some(answer) => Ok(*answer.inner()),
-            None => Err(format!("its result is {}, not a boolean", value.get_type().name())),
+            None => Err(format!("the condition returns {}, not a boolean", value.get_type().name())),
         }
     }
 }

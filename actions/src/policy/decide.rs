@@ -32,7 +32,7 @@ impl Policy {
     /// The gate checks this first. So it never reads a cluster for people who may not change it.
     ///
     /// Only `plan` is unknown at this point.
-    /// A CEL condition that depends on it fails, unless the known part decides:
+    /// A CEL condition that uses `plan` has no result, unless its other parts decide.
     /// For example, `false && plan.risk == "high"` is false without a plan.
     pub fn refuses_every_plan(&self, asked: RequestFacts<'_>) -> Option<Explained> {
         let mut trial = self.trial(&asked, None);
@@ -43,7 +43,7 @@ impl Policy {
         Some(Explained { decision, trace: trial.trace })
     }
 
-    /// Returns a refusal if all rules that might match refuse, up to the first certain match.
+    /// Returns a refusal if every rule that could be the first match refuses the request.
     fn refused_by_rules(&self, asked: &RequestFacts<'_>, trial: &mut Evaluation<'_>) -> Option<Decision> {
         let key = key(asked.ask);
         for rule in self.rules.iter().filter(|rule| rule.actions.contains(key)) {
@@ -84,7 +84,7 @@ impl Policy {
     fn stopped(&self, asked: &RequestFacts<'_>, trial: &mut Evaluation<'_>) -> Option<Decision> {
         let target = Access::describe(&asked.ask.target).scope;
         if let Some((rule, reason)) = self.unreadable(asked, &target) {
-            trial.note(format!("rule \"{rule}\": refuses describe, and a plan shows its target"));
+            trial.note(format!("rule \"{rule}\": refuses describe, which is needed to see the plan"));
             return Some(Decision::Refuse { rule, reason });
         }
         if asked.ask.break_glass && !has_why(asked.ask) {
@@ -92,7 +92,7 @@ impl Policy {
             let reason = "Break-glass requests need a reason: add --why \"...\".".to_string();
             return Some(Decision::Refuse { rule: BREAK_GLASS.to_string(), reason });
         }
-        // If the request starts later, a freeze causes only a warning, because it can end earlier.
+        // For a request that starts later, a freeze is only a warning: it may end before the start.
         if !asked.is_planned()
             && let Some(in_force) = self.frozen(asked, trial)
         {
@@ -105,8 +105,8 @@ impl Policy {
         self.capped(asked, trial)
     }
 
-    /// Returns the rule and the reason if the requester may not `describe` what planning reads.
-    /// People see it in the plan, its diff and the errors of planning (G13).
+    /// Returns the rule and the reason if the requester may not `describe` the objects in `scope`.
+    /// The plan, its diff and planning errors would reveal these objects (G13).
     /// Returns `None` for Petrel's own requests, because no person reads the answers.
     pub(crate) fn unreadable(&self, asked: &RequestFacts<'_>, scope: &Scope) -> Option<(String, String)> {
         let RequestFacts { who, ask, cluster_labels, now, .. } = asked;
@@ -196,9 +196,9 @@ impl Policy {
         let in_force = self.frozen(&facts.asked, &mut self.trial(&facts.asked, Some(facts.plan)))?;
         let (name, end) = (&in_force.freeze.name, in_force.end());
         let ends_in_time = in_force.ends_at().is_some_and(|at| at < approval_ends(facts.asked.starts()));
-        let effect = if ends_in_time { "this starts late" } else { "nothing will run" };
+        let effect = if ends_in_time { "the change will start late" } else { "nothing will run" };
         Some(format!(
-            "{effect}, because the freeze \"{name}\" covers the planned start. It lasts until {end}"
+            "{effect}, because the freeze \"{name}\" covers the planned start and lasts until {end}"
         ))
     }
 
@@ -212,7 +212,7 @@ impl Policy {
         self.freezes.iter().any(|freeze| freeze.is_active(now))
     }
 
-    /// Returns which numbers of requests the caps need.
+    /// Returns which request counts are needed to evaluate the caps.
     pub fn counted(&self) -> Counted {
         let mut counted = Counted::default();
         for cap in &self.caps {

@@ -32,7 +32,7 @@ impl Policy {
         {
             return other;
         }
-        let reason = "These objects need approvals from different people. Make a request for each group.";
+        let reason = "These objects need approvals from different people. Split them into separate requests.";
         let rule = format!("{} and {}", rule(&one.decision), rule(&other.decision));
         Explained { decision: Decision::Refuse { rule, reason: reason.into() }, ..other }
     }

@@ -7,7 +7,7 @@ use toml::Spanned;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct File {
+pub(super) struct PolicyFile {
     pub timezone: Option<Spanned<String>>,
     pub contact: Option<String>,
     #[serde(default)]

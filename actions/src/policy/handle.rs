@@ -2,7 +2,7 @@
 
 use super::compiled::Policy;
 use super::compliance::Compliance;
-use super::types::{Budgets, PolicyError};
+use super::types::{ErrorBudgets, PolicyError};
 use super::voters::OnCall;
 use crate::catalogue::generation;
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -121,7 +121,7 @@ impl PolicyHandle {
     }
 
     /// Stores the remaining error budgets of workloads.
-    pub fn set_budgets(&self, budgets: Budgets) {
+    pub fn set_budgets(&self, budgets: ErrorBudgets) {
         let _one_at_a_time = self.lock();
         let current = self.current();
         if *current.budgets != budgets {

@@ -3,7 +3,7 @@
 use super::check::{IDENTITY_KINDS, which};
 use super::compiled::{Member, Rotation};
 use super::file;
-use super::source::Source;
+use super::source::PolicyText;
 use super::types::{PolicyError, Result};
 use crate::cluster::RESERVED;
 use ledger::{Actor, NotAnActor, Person};
@@ -18,7 +18,7 @@ const MARKS: &str = "._-";
 const KUBERNETES_MARKS: &str = "._-:@/+#|";
 
 /// Reads people and machines, and checks their identities.
-pub fn members(source: &Source<'_>, file: &file::File) -> Result<Vec<Member>> {
+pub fn members(source: &PolicyText<'_>, file: &file::PolicyFile) -> Result<Vec<Member>> {
     let mut owners: BTreeMap<Actor, String> = BTreeMap::new();
     let mut members: Vec<Member> = Vec::new();
     let people = file.person.iter().map(|somebody| (somebody, true));
@@ -56,11 +56,11 @@ pub fn members(source: &Source<'_>, file: &file::File) -> Result<Vec<Member>> {
             return Err(source.at(user, message));
         }
         let user = somebody.kubernetes_user.as_ref();
-        let user = user.map(|user| kubernetes_word(source, user, "a user of Kubernetes")).transpose()?;
+        let user = user.map(|user| kubernetes_word(source, user, "a Kubernetes user name")).transpose()?;
         let on_call_as = match &somebody.on_call_as {
             Some(name) if !human => return Err(source.at(name, "only a [[person]] can be on call")),
             Some(name) if name.get_ref().trim().is_empty() => {
-                return Err(source.at(name, "write the person's name or mail address in the schedule"));
+                return Err(source.at(name, "write the name or mail address that the on-call schedule uses"));
             }
             name => name.as_ref().map(|name| name.get_ref().trim().to_string()),
         };
@@ -78,7 +78,7 @@ pub fn members(source: &Source<'_>, file: &file::File) -> Result<Vec<Member>> {
 }
 
 /// Reads an identity. People and machines have different kinds of identities.
-fn identity(source: &Source<'_>, text: &Spanned<String>, human: bool) -> Result<Actor> {
+fn identity(source: &PolicyText<'_>, text: &Spanned<String>, human: bool) -> Result<Actor> {
     let identity: Actor =
         text.get_ref().parse().map_err(|error: NotAnActor| source.at(text, error.to_string()))?;
     let kind = identity.kind();
@@ -95,7 +95,11 @@ fn identity(source: &Source<'_>, text: &Spanned<String>, human: bool) -> Result<
     Ok(identity)
 }
 
-pub fn rotations(source: &Source<'_>, file: &file::File, members: &[Member]) -> Result<Vec<Rotation>> {
+pub fn rotations(
+    source: &PolicyText<'_>,
+    file: &file::PolicyFile,
+    members: &[Member],
+) -> Result<Vec<Rotation>> {
     let people = members.iter().filter(|member| member.human);
     let groups: BTreeSet<&str> = people.flat_map(|member| &member.groups).map(String::as_str).collect();
     let mut rotations: Vec<Rotation> = Vec::new();
@@ -121,23 +125,24 @@ pub fn rotations(source: &Source<'_>, file: &file::File, members: &[Member]) -> 
 }
 
 pub fn nobody_in<'a>(
-    source: &Source<'_>,
+    source: &PolicyText<'_>,
     group: &Spanned<String>,
     known: impl Iterator<Item = &'a str>,
 ) -> PolicyError {
     let name = group.get_ref();
     let known: Vec<&str> = known.collect();
-    source.at(group, format!("nobody is in a group '{name}'{}", which(name, &known)))
+    source.at(group, format!("nobody is in the group '{name}'{}", which(name, &known)))
 }
 
 /// Reads a name of letters, digits and `marks`.
-fn word(source: &Source<'_>, text: &Spanned<String>, what: &str, marks: &str) -> Result<String> {
+fn word(source: &PolicyText<'_>, text: &Spanned<String>, what: &str, marks: &str) -> Result<String> {
     let value = text.get_ref();
     if value.is_empty()
         || value.len() > LONGEST
         || !value.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(c))
     {
-        let message = format!("{what} has 1 to {LONGEST} characters: letters, digits, and any of {marks}");
+        let message =
+            format!("{what} must have 1 to {LONGEST} characters: letters, digits, and any of {marks}");
         return Err(source.at(text, message));
     }
     Ok(value.clone())
@@ -145,7 +150,7 @@ fn word(source: &Source<'_>, text: &Spanned<String>, what: &str, marks: &str) ->
 
 /// Reads the name of a Kubernetes user or group.
 /// Refuses names that would give people the permissions of Kubernetes' own components.
-pub fn kubernetes_word(source: &Source<'_>, text: &Spanned<String>, what: &str) -> Result<String> {
+pub fn kubernetes_word(source: &PolicyText<'_>, text: &Spanned<String>, what: &str) -> Result<String> {
     let name = word(source, text, what, KUBERNETES_MARKS)?;
     if name.starts_with(RESERVED) {
         return Err(source.at(text, format!("names that begin with {RESERVED} belong to Kubernetes")));

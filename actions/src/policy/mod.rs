@@ -35,6 +35,6 @@ pub use decide::{DEFAULT_RULE, NEEDS_WHY};
 pub use handle::PolicyHandle;
 pub use planned::PlannedStart;
 pub use types::{
-    Access, Budgets, CLUSTERS, Explained, Facts, IncidentAction, PolicyError, RequestFacts, Scope, Who,
+    Access, CLUSTERS, ErrorBudgets, Explained, Facts, IncidentAction, PolicyError, RequestFacts, Scope, Who,
 };
 pub use voters::OnCall;

@@ -7,7 +7,7 @@ use super::file::{OneOrMany, Verdict};
 use super::freeze::Freeze;
 use super::members::{kubernetes_word, members, nobody_in, rotations};
 use super::rule::{BREAK_GLASS, Cap, Limit, QUERY, Rule, Then};
-use super::source::Source;
+use super::source::PolicyText;
 use super::types::{CLUSTERS, IncidentAction, PolicyError, Result};
 use super::voters::{OnCall, select};
 use super::{check, file};
@@ -29,7 +29,7 @@ const LARGEST: usize = 1 << 20;
 impl Policy {
     /// Parses and compiles a policy. `file` is only used in messages.
     pub fn parse(file: &str, text: &str) -> Result<Policy> {
-        let source = Source { file, text };
+        let source = PolicyText { file, text };
         let actions: Vec<&str> = catalogue().iter().map(|action| action.name()).collect();
         let queries: Vec<&str> = queries().iter().map(|query| query.name()).chain([CLUSTERS]).collect();
         with_big_stack(|| read(&source, &actions, &queries)).unwrap_or_else(|| {
@@ -39,13 +39,12 @@ impl Policy {
 }
 
 /// Compiles a policy. `actions` and `queries` are the names that rules may use.
-fn read(source: &Source<'_>, actions: &[&str], queries: &[&str]) -> Result<Policy> {
+fn read(source: &PolicyText<'_>, actions: &[&str], queries: &[&str]) -> Result<Policy> {
     if source.text.len() > LARGEST {
-        return Err(
-            source.error(0, format!("a policy may have {LARGEST} bytes, this one has {}", source.text.len()))
-        );
+        return Err(source
+            .error(0, format!("a policy may have at most {LARGEST} bytes; this has {}", source.text.len())));
     }
-    let file: file::File = toml::from_str(source.text).map_err(|error| {
+    let file: file::PolicyFile = toml::from_str(source.text).map_err(|error| {
         source.error(error.span().map_or(0, |span| span.start), error.message().replace('\n', " "))
     })?;
     let mut members = members(source, &file)?;
@@ -107,7 +106,7 @@ fn read(source: &Source<'_>, actions: &[&str], queries: &[&str]) -> Result<Polic
 
 /// Reads rules, freezes and caps. Its fields contain the names that they may use.
 struct RuleReader<'a> {
-    source: &'a Source<'a>,
+    source: &'a PolicyText<'a>,
     actions: &'a [&'a str],
     queries: &'a [&'a str],
     members: &'a [Member],
@@ -125,7 +124,7 @@ impl RuleReader<'_> {
     fn rules(&self, written: &[file::Rule]) -> Result<Vec<Rule>> {
         let mut rules = Vec::new();
         let mut names = BTreeSet::new();
-        // Maps each action that an earlier rule always decides to the name of that rule.
+        // For each action, the name of an earlier rule that matches it without a condition.
         let mut taken: BTreeMap<String, String> = BTreeMap::new();
         for raw in written {
             let name = self.name(&raw.name, &mut names)?;
@@ -138,7 +137,8 @@ impl RuleReader<'_> {
             {
                 let earlier = earlier.first().map_or("", |name| name.as_str());
                 let message = format!(
-                    "this rule is never reached: '{earlier}' before it has no condition; move that one down"
+                    "this rule is never reached: the earlier rule '{earlier}' has no condition; \
+                     move that rule down"
                 );
                 return Err(self.source.at(&raw.name, message));
             }
@@ -151,7 +151,7 @@ impl RuleReader<'_> {
                 && (matches!(then, Then::Approve(_) | Then::PullRequest) || raw.needs_why.is_some())
             {
                 let message =
-                    format!("\"{word}\" never waits for a second person: its rules can only allow or refuse");
+                    format!("\"{word}\" does not support approvals: its rules can only allow or refuse");
                 return Err(self.source.at(&raw.decide, message));
             }
             let needs_why = raw.needs_why.as_ref().is_some_and(|needs| *needs.get_ref());
@@ -237,7 +237,8 @@ impl RuleReader<'_> {
                     (None, TimeDelta::zero())
                 }
                 _ => {
-                    let message = "a freeze needs from and lasts, or only a condition with maintenance";
+                    let message =
+                        "a freeze needs both 'from' and 'lasts', or only a 'when' that uses maintenance";
                     return Err(self.source.at(&raw.name, message));
                 }
             };
@@ -273,7 +274,7 @@ impl RuleReader<'_> {
                 _ => {
                     return Err(self
                         .source
-                        .at(&raw.name, "a cap has either per_hour = a number or at_once = a number"));
+                        .at(&raw.name, "a cap needs exactly one of 'per_hour' and 'at_once'"));
                 }
             };
             caps.push(Cap {
@@ -291,10 +292,10 @@ impl RuleReader<'_> {
     fn name(&self, name: &Spanned<String>, seen: &mut BTreeSet<String>) -> Result<String> {
         let text = name.get_ref();
         if text.trim().is_empty() || text.len() > 100 || text.chars().any(char::is_control) {
-            return Err(self.source.at(name, "a name is one line of 1 to 100 bytes"));
+            return Err(self.source.at(name, "a name must be one line of 1 to 100 bytes"));
         }
         if !seen.insert(text.clone()) {
-            return Err(self.source.at(name, format!("there is already one named '{text}'")));
+            return Err(self.source.at(name, format!("the name '{text}' is already in use")));
         }
         Ok(text.clone())
     }
@@ -316,7 +317,7 @@ impl RuleReader<'_> {
             }
         }
         if actions.is_empty() {
-            return Err(self.source.at(words, "name at least one action, or write \"*\" for every one"));
+            return Err(self.source.at(words, "name at least one action, or write \"*\" for all actions"));
         }
         Ok(actions)
     }
@@ -345,7 +346,7 @@ impl RuleReader<'_> {
         let wrong = |_| {
             self.source.at(
                 name,
-                format!("there is no time zone '{}'; write one such as Europe/Berlin", name.get_ref()),
+                format!("there is no time zone '{}'; use a name such as Europe/Berlin", name.get_ref()),
             )
         };
         name.get_ref().parse().map_err(wrong)
@@ -371,7 +372,9 @@ impl RuleReader<'_> {
         let count: u32 = digits.and_then(|digits| digits.parse().ok()).ok_or_else(wrong)?;
         let total = i64::from(count) * seconds;
         if !(1..=366 * 86_400).contains(&total) {
-            return Err(self.source.at(text, "a duration is at least a second and at most a year (366d)"));
+            return Err(self
+                .source
+                .at(text, "a duration must be at least a second and at most a year (366d)"));
         }
         Ok(TimeDelta::seconds(total))
     }

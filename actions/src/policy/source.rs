@@ -5,12 +5,12 @@ use crate::position::line_and_column;
 use std::ops::Range;
 use toml::Spanned;
 
-pub(super) struct Source<'a> {
+pub(super) struct PolicyText<'a> {
     pub file: &'a str,
     pub text: &'a str,
 }
 
-impl Source<'_> {
+impl PolicyText<'_> {
     pub fn at<T>(&self, value: &Spanned<T>, message: impl Into<String>) -> PolicyError {
         self.error(value.span().start, message)
     }
@@ -84,7 +84,7 @@ mod tests {
             ("x = \"\"\"\nab\\\n   c\"\"\"", 2, 'c'),
         ] {
             let span = 4..text.len();
-            let source = Source { file: "p", text };
+            let source = PolicyText { file: "p", text };
             let at = source.inside(&span, inner);
             assert!(text[at..].trim_start_matches(['\\', '\n', ' ']).starts_with(expected), "{text}: {at}");
         }
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn lines_and_columns_count_from_one_in_characters() {
-        let source = Source { file: "p", text: "é = 1\nü = 2" };
+        let source = PolicyText { file: "p", text: "é = 1\nü = 2" };
         let error = source.error(source.text.find('2').unwrap(), "no");
         assert_eq!(error.to_string(), "p:2:5: no");
         assert_eq!(source.error(1_000, "end").line, 2);

@@ -18,8 +18,7 @@ pub struct RequestFacts<'a> {
     pub who: &'a Who,
     pub ask: &'a Ask,
     pub cluster_labels: &'a BTreeMap<String, String>,
-    /// Numbers of requests for caps.
-    /// If a request is planned again, they do not include that request.
+    /// The request counts that caps limit. A request that is planned again does not count itself.
     pub activity: &'a Activity,
     pub now: Timestamp,
 }
@@ -37,7 +36,7 @@ impl RequestFacts<'_> {
 }
 
 /// The remaining error budgets of workloads in percent, by [`Target::key`]. `None` means unknown.
-pub type Budgets = BTreeMap<String, Option<i64>>;
+pub type ErrorBudgets = BTreeMap<String, Option<i64>>;
 
 /// Everything that a policy decision depends on.
 #[derive(Clone, Copy)]

@@ -37,7 +37,7 @@ impl Member {
 }
 
 impl Policy {
-    /// Returns a copy of the policy with other people on call.
+    /// Returns a copy of the policy in which the given people are on call.
     pub(super) fn with_on_call(&self, on_call: &OnCall) -> Policy {
         let mut policy = self.clone();
         select(&mut policy.members, &mut policy.rotations, on_call);

@@ -27,8 +27,12 @@ impl Query for Events {
 
     fn command(&self) -> clap::Command {
         clap::Command::new("events")
-            .about("Show recent events of a namespace or an object, or search those of the last weeks")
-            .arg(Arg::new("target").value_name("KIND/NAME").help("Only about this object and what it owns"))
+            .about("Show recent events of a namespace or an object, or search older events")
+            .arg(
+                Arg::new("target")
+                    .value_name("KIND/NAME")
+                    .help("Only events of this object and the objects it owns"),
+            )
             .arg(
                 option("since", "DURATION", "Search the history this far back, such as 12h or 3d")
                     .value_parser(time),

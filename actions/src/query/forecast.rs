@@ -6,7 +6,7 @@ use super::question::{
 use crate::cluster::{
     Cluster, ClusterError, DAEMON_SETS, DEPLOYMENTS, NAMESPACES, Right, STATEFUL_SETS, Verb, may,
 };
-use crate::metric::{History, MetricError, NoForecast, Scope, account, amount, moment};
+use crate::metric::{MetricError, MetricHistory, MetricScope, NoForecast, account, amount, moment};
 use crate::objects::{Quantity, accept, duration};
 use crate::policy::Scope as Place;
 use ::forecast::{Forecast, Series};
@@ -30,7 +30,7 @@ impl Query for ForecastLoad {
             .about("Forecast the load of a workload or a namespace, with prediction intervals")
             .arg(target("The workload or namespace: deploy/checkout, ns/shop"))
             .arg(
-                option("metric", "METRIC", "cpu, memory, qps, replicas, or one of the config")
+                option("metric", "METRIC", "cpu, memory, qps, replicas, or a configured metric")
                     .default_value("cpu"),
             )
             .arg(
@@ -61,7 +61,7 @@ impl Query for ForecastLoad {
 
 /// Parses the forecast period, which can be from 30 minutes to 30 days.
 fn horizon(text: &str) -> Result<Duration, String> {
-    let span: Span = text.parse().map_err(|_| format!("'{text}' is not a time; write 6h, 24h or 7d"))?;
+    let span: Span = text.parse().map_err(|_| format!("'{text}' is not a duration; write 6h, 24h or 7d"))?;
     let length = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok();
     let length = length.and_then(|length| Duration::try_from(length).ok());
     let range = Duration::from_secs(1800)..=Duration::from_secs(30 * 86_400);
@@ -100,7 +100,7 @@ async fn past(
     metric: &str,
     horizon: Duration,
     now: Timestamp,
-) -> Result<(History, Value)> {
+) -> Result<(MetricHistory, Value)> {
     let target = reference(typed, namespace)?;
     accept(&target.kind, SUBJECTS, "has no continuous load").map_err(QueryError::Invalid)?;
     let prometheus = cluster.prometheus()?;
@@ -110,7 +110,7 @@ async fn past(
     };
     object["kind"] = target.kind.as_str().into();
     let namespace = target.namespace.as_deref().unwrap_or(&target.name);
-    let scope = Scope { kind: &target.kind, namespace, name: &target.name };
+    let scope = MetricScope { kind: &target.kind, namespace, name: &target.name };
     match prometheus.history(metric, scope, horizon, now).await {
         Err(error @ MetricError::NoQuery { .. }) => Err(QueryError::Invalid(error.to_string())),
         history => Ok((history?, object)),
@@ -210,7 +210,7 @@ fn room(workload: &Value, metric: &str) -> TotalResources {
 }
 
 impl ForecastSubject {
-    fn answer(&self, history: History, now: Timestamp) -> Answer {
+    fn answer(&self, history: MetricHistory, now: Timestamp) -> Answer {
         let warnings = history.warnings.clone();
         match history.forecast(self.horizon, now) {
             Ok((series, forecast)) => self.success(series, forecast, &warnings),
@@ -239,7 +239,7 @@ impl ForecastSubject {
         let Some(peak) = (0..forecast.mean.len())
             .max_by(|a, b| forecast.mean[*a].total_cmp(&forecast.mean[*b]).then(b.cmp(a)))
         else {
-            return self.refusal("the requested time is empty", warnings);
+            return self.refusal("the forecast period is empty", warnings);
         };
         let expected = forecast.mean[peak];
         let mut text = format!(
@@ -254,10 +254,12 @@ impl ForecastSubject {
             let at = |step: usize| moment(&series, now + step);
             let crossing = (forecast.mean.iter().position(exceeds), far.upper.iter().position(exceeds));
             let said = match crossing {
-                (Some(step), _) => format!("More than the {what} of {} from {} on", say(capacity), at(step)),
+                (Some(step), _) => {
+                    format!("The load exceeds the {what} of {} from {} on", say(capacity), at(step))
+                }
                 (None, Some(step)) => {
                     format!(
-                        "Possibly (95 % interval) more than the {what} of {}, from {} on",
+                        "The load may exceed the {what} of {} from {} on (95 % interval)",
                         say(capacity),
                         at(step)
                     )
@@ -310,7 +312,7 @@ fn unit(metric: &str) -> &str {
 }
 
 fn partial(warnings: &[String]) -> Option<(String, String)> {
-    let text = format!("Prometheus warns that parts may be missing: {}", warnings.join("; "));
+    let text = format!("Prometheus warns that data may be missing: {}", warnings.join("; "));
     (!warnings.is_empty()).then(|| ("partial".to_string(), text))
 }
 
@@ -332,13 +334,17 @@ mod tests {
     }
 
     /// Returns samples every five minutes: a daily wave of 0.5 to 1.5 cores. It peaks at 18:00.
-    fn history(days: i64) -> (History, Timestamp) {
+    fn history(days: i64) -> (MetricHistory, Timestamp) {
         let wave = |step: i64| 1.0 - 0.5 * ((step % 288) as f64 / 288.0 * std::f64::consts::TAU).sin();
         let values: Vec<f64> = (0..days * 288).map(wave).collect();
         let newest = START + (values.len() as i64 - 1) * 300;
         let series = Series::new(values).every(Duration::from_secs(300)).starting_at(START);
-        let history =
-            History { promql: "up".into(), series: Some(series), newest: Some(newest), warnings: vec![] };
+        let history = MetricHistory {
+            promql: "up".into(),
+            series: Some(series),
+            newest: Some(newest),
+            warnings: vec![],
+        };
         (history, Timestamp::from_second(newest + 60).unwrap())
     }
 
@@ -379,19 +385,20 @@ mod tests {
     fn the_answer_says_when_a_limit_will_be_exceeded() {
         let (past, now) = history(14);
         let text = subject(Some(2.0), Some(1.25)).answer(past, now).text.unwrap();
-        assert!(text.contains("More than the limit of 1.25 cores from 2026-01-15 14:"), "{text}");
+        assert!(text.contains("exceeds the limit of 1.25 cores from 2026-01-15 14:"), "{text}");
     }
 
     #[test]
     fn an_unreliable_forecast_has_no_number() {
-        let refused = |past: History, now: Timestamp| {
+        let refused = |past: MetricHistory, now: Timestamp| {
             let answer = subject(None, None).answer(past, now);
             assert!(answer.title.starts_with("No forecast: cpu of") && answer.plot.is_none());
             answer.text.unwrap()
         };
         let (past, now) = history(14);
         assert!(
-            refused(History { series: None, newest: None, ..past }, now).contains("There are no samples: up")
+            refused(MetricHistory { series: None, newest: None, ..past }, now)
+                .contains("There are no samples: up")
         );
         let (past, now) = history(14);
         let later = now + jiff::SignedDuration::from_hours(3);

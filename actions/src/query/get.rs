@@ -35,9 +35,9 @@ impl Query for Get {
         clap::Command::new("get")
             .about("List objects of a kind, or show one")
             .arg(clap::Arg::new("what").value_name("KIND[/NAME]").required(true).help(
-                "pods, deploy, sts, ds, jobs, cj, nodes, svc, hpa, pdb, events, ..., or one: deploy/checkout",
+                "A kind (pods, deploy, sts, ds, jobs, cj, nodes, svc, ...) or an object (deploy/checkout)",
             ))
-            .arg(clap::Arg::new("name").value_name("NAME").help("One object of the kind"))
+            .arg(clap::Arg::new("name").value_name("NAME").help("Show only the object with this name"))
             .arg(
                 option("selector", "LABELS", "Only with these labels: app=checkout,tier!=web")
                     .short('l')
@@ -91,8 +91,8 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
         return events::recent(cluster, namespace, None).await;
     }
     if !what.namespaced && namespace.is_some() && cluster::by_word(word).is_none() {
-        // The policy has checked the typed namespace, but the kind is cluster-scoped.
-        let why = format!("{} are in no namespace; use -A", what.plural);
+        // Refuse: the policy checked only one namespace, but this kind is cluster-scoped.
+        let why = format!("{} do not belong to a namespace; use -A", what.plural);
         return Err(QueryError::Invalid(why));
     }
     let namespace = namespace.filter(|_| what.namespaced);

@@ -185,7 +185,7 @@ async fn past(cluster: &Cluster, pools: &[Pool], now: Timestamp) -> (Vec<[Vec<f6
     (all, None)
 }
 
-/// Returns the pool of a node. For a deleted node, returns the pool with the most similar names.
+/// Returns the pool of a node. For a deleted node, picks the pool by similar node names.
 fn owner(pools: &[Pool], node: &str) -> Option<usize> {
     let alike = |name: &String| name.bytes().zip(node.bytes()).take_while(|(a, b)| a == b).count();
     let best = |pool: &Pool| {
@@ -214,7 +214,7 @@ impl<'a> PoolForecast<'a> {
     }
 
     /// Returns the resource that runs out first, and the number of days until then.
-    /// The first number is expected. With 10 % probability, it takes less than the second one.
+    /// The first number is the expected value, the second is the 10th percentile.
     fn first(&self) -> Option<(&'static str, Option<f64>, Option<f64>)> {
         let room = [("cpu", self.pool.allocatable.cpu), ("memory", self.pool.allocatable.memory)];
         let ends = room.into_iter().zip(&self.growth).filter_map(|((name, room), growth)| {
@@ -242,7 +242,7 @@ impl<'a> PoolForecast<'a> {
         match self.first() {
             None => "unknown".into(),
             Some((name, Some(likely), Some(early))) => {
-                format!("{name}: in {}, 10 % risk: in {}", days(likely), days(early))
+                format!("{name}: in {} (10 % risk: in {})", days(likely), days(early))
             }
             Some((name, None, Some(early))) => format!("{name}: 10 % risk: in {}", days(early)),
             Some(_) => "not within a year".into(),
@@ -314,8 +314,8 @@ fn to_answer(
     if let Some(note) = note {
         fields.push(("growth".into(), format!("unknown: {note}")));
     }
-    let headroom = "enough for all pods after the loss of the largest zone and one more node; packed by requests, \
-                    without affinity, taints and volumes";
+    let headroom = "enough for all pods after the loss of the largest zone and one more node; \
+                    based on requests, ignoring affinity, taints and volumes";
     fields.push(("headroom".into(), headroom.into()));
     Answer {
         title: format!("Nodes of {cluster}, next {days} days"),
@@ -360,7 +360,7 @@ mod tests {
         let answer = to_answer("prod-eu", 30, &[outlook], &deployments, None);
         let row = &answer.table.unwrap().1[0];
         assert_eq!(row[3], "12 cores (50 %)");
-        assert!(row[5].starts_with("cpu: in 24 d, 10 % risk: in 2"), "{row:?}");
+        assert!(row[5].starts_with("cpu: in 24 d (10 % risk: in 2"), "{row:?}");
         let needed: u32 = row[7].parse().unwrap();
         assert!((11..=14).contains(&needed), "27 cores are 7 nodes of 4, and headroom: {row:?}");
         let text = answer.text.unwrap();

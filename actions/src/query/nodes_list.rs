@@ -78,12 +78,12 @@ impl Query for NodesList {
         let words = WORDS.iter().map(|one| option(one.name, "NAMES", one.help));
         let numbers = NUMBERS.iter().map(|one| {
             let read = one.read;
-            option(one.name, "BOUND", one.help).value_parser(move |text: &str| Bound::read(text, read))
+            option(one.name, "BOUND", one.help).value_parser(move |text: &str| NumberBound::read(text, read))
         });
         let sorts = ["name"].into_iter().chain(WORDS.iter().map(|one| one.name));
         let sorts = sorts.chain(NUMBERS.iter().map(|one| one.name)).collect::<Vec<_>>();
         clap::Command::new("nodes-list")
-            .about("List nodes with their room, disks, taints and problems")
+            .about("List nodes with their free capacity, disks, taints and problems")
             .arg(option("selector", "LABELS", "Only with these labels: pool=gpu,!canary").short('l'))
             .args(words)
             .args(numbers)
@@ -91,7 +91,7 @@ impl Query for NodesList {
             .arg(option("condition", "CONDITION", "Only with this problem: DiskPressure, Cordoned"))
             .arg(flag("not-ready", "Only nodes that are not ready"))
             .arg(
-                option("sort", "PROPERTY", "Sort by this; numbers begin with the largest")
+                option("sort", "PROPERTY", "Sort by this property; largest numbers first")
                     .value_parser(sorts)
                     .default_value("name"),
             )
@@ -139,8 +139,9 @@ fn is_wanted(node: &Node, matches: &ArgMatches) -> bool {
 }
 
 fn has_room(node: &Node, matches: &ArgMatches) -> bool {
-    let is_within =
-        |one: &Number| matches.get_one::<Bound>(one.name).is_none_or(|bound| bound.holds((one.of)(node)));
+    let is_within = |one: &Number| {
+        matches.get_one::<NumberBound>(one.name).is_none_or(|bound| bound.holds((one.of)(node)))
+    };
     NUMBERS.iter().all(is_within)
 }
 
@@ -166,15 +167,15 @@ fn is_tainted(taints: &[String], wanted: &str) -> bool {
 
 /// A bound for a number: `>4`, `<=16Gi`, or `4` for at least 4.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Bound {
+struct NumberBound {
     is_above: bool,
     /// True if the number itself is within the bound.
     is_closed: bool,
     number: f64,
 }
 
-impl Bound {
-    fn read(text: &str, read: fn(&str) -> Option<f64>) -> Result<Bound, String> {
+impl NumberBound {
+    fn read(text: &str, read: fn(&str) -> Option<f64>) -> Result<NumberBound, String> {
         let (is_above, rest) = match text.strip_prefix('<') {
             Some(rest) => (false, rest),
             None => (true, text.strip_prefix('>').unwrap_or(text)),
@@ -182,7 +183,7 @@ impl Bound {
         let is_closed = rest.starts_with('=') || rest.len() == text.len();
         let number = read(rest.trim_start_matches('=').trim());
         let number = number.ok_or("write a bound such as >4, <16Gi or >30d")?;
-        Ok(Bound { is_above, is_closed, number })
+        Ok(NumberBound { is_above, is_closed, number })
     }
 
     fn holds(&self, value: f64) -> bool {
@@ -235,7 +236,7 @@ fn drawn(cluster: &str, nodes: &[Node], labels: Option<String>) -> Answer {
             quote(&format!("node/{target}")),
             quote(cluster)
         ),
-        None => " To change them, select them only by labels.".into(),
+        None => " To change these nodes at once, select them with -l only.".into(),
     });
     Answer {
         title,
@@ -349,9 +350,7 @@ mod tests {
         assert!(text(None, &nodes).contains("`cordon node/n1,n2 -c prod`"));
         assert!(text(Some("pool in (a,b)"), &nodes).contains("`cordon \"node/pool in (a,b)\" -c prod`"));
         let many: Vec<Node> = (0..1000).map(|index| node(&format!("node-{index}"), 1.0)).collect();
-        assert!(
-            text(None, &many).starts_with("The first 50 of 1000 nodes. To change them, select them only")
-        );
+        assert!(text(None, &many).starts_with("The first 50 of 1000 nodes. To change these nodes at once"));
         let (header, rows) = drawn("prod", &nodes, None).table.unwrap();
         assert_eq!(header, ["NAME", "STATUS", "POOL", "AGE", "CPU FREE", "MEMORY FREE", "KERNEL", "TAINTS"]);
         assert_eq!(rows[0][4..6], ["4 of 16", "3.5 of 64 GiB"]);

@@ -1,7 +1,7 @@
 //! Groups nodes into pools, and pods by size, for capacity planning.
 
 use crate::objects::{Quantity, controller, requests};
-use forecast::capacity::nodes::{Group, Shape, Size};
+use forecast::capacity::nodes::{NodeCapacity, PodGroup, Size};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,13 +25,13 @@ pub(super) struct Pool {
     pub names: Vec<String>,
     pub zones: u32,
     /// The free capacity of the smallest node after subtracting the pods of DaemonSets.
-    pub shape: Shape,
+    pub shape: NodeCapacity,
     /// The total capacity of all nodes in the pool.
     pub allocatable: Size,
     /// The total requests of all pods in the pool.
     pub requested: Size,
     /// The pods of the pool grouped by size, without pods of DaemonSets.
-    pub groups: Vec<Group>,
+    pub groups: Vec<PodGroup>,
 }
 
 /// Returns the pools that run user pods, sorted by name.
@@ -88,14 +88,14 @@ pub(super) fn pool(name: String, nodes: &[&Value], pods: &[Value]) -> Pool {
     let places =
         nodes.iter().filter_map(|node| node["status"]["allocatable"]["pods"].as_str()?.parse::<u32>().ok());
     let taken = everywhere.values().map(|(_, count)| *count).max().unwrap_or(0);
-    let groups = sizes.into_iter().map(|((cpu, memory), count)| Group {
+    let groups = sizes.into_iter().map(|((cpu, memory), count)| PodGroup {
         size: Size { cpu: f64::from_bits(cpu), memory: f64::from_bits(memory) },
         count,
     });
     Pool {
         name,
         zones: (zones.len() as u32).max(1),
-        shape: Shape { free, pods: places.min().unwrap_or(110).saturating_sub(taken) },
+        shape: NodeCapacity { free, pods: places.min().unwrap_or(110).saturating_sub(taken) },
         allocatable: offered.iter().copied().fold(Size::default(), sum),
         requested,
         groups: groups.collect(),

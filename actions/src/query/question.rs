@@ -115,9 +115,10 @@ impl dyn Query {
         };
         match (self.stored(ledger, context).await, silence) {
             (stored, None) => stored,
-            (Ok(stored), Some(silence)) => {
-                Ok(Answer { text: Some(format!("{silence}. Petrel stored this before.")), ..stored })
-            }
+            (Ok(stored), Some(silence)) => Ok(Answer {
+                text: Some(format!("{silence}. Showing data that Petrel stored earlier.")),
+                ..stored
+            }),
             (Err(_), Some(_)) => asked,
         }
     }

@@ -4,16 +4,16 @@ use super::question;
 use super::question::{Answer, Query, QueryContext, QueryError, Result, place, reference, target};
 use crate::cluster::{Cluster, DAEMON_SETS, DEPLOYMENTS, PODS, Right, STATEFUL_SETS, Verb, may};
 use crate::json::items;
-use crate::metric::{Prometheus, Range, Scope, amount};
+use crate::metric::{MetricScope, Prometheus, Range, amount};
 use crate::objects::{Quantity, WORKLOADS, accept, pods_of};
-use ::forecast::capacity::rightsize::{Advice, Histogram, Resource, advise};
+use ::forecast::capacity::rightsize::{Histogram, Resource, SizeAdvice, advise};
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 use ledger::ObjectRef;
 use serde_json::Value;
 use std::time::Duration;
 
-/// How much usage history counts. Older samples would have less than 0.5 % of the weight.
+/// How much usage history Petrel reads. Older samples would have less than 0.5 % of the weight.
 const BACK: Duration = Duration::from_secs(8 * 86_400);
 const STEP: Duration = Duration::from_secs(300);
 /// The minimum requests that Petrel recommends.
@@ -51,7 +51,7 @@ struct ResourceRow {
     resource: Resource,
     now: (Option<f64>, Option<f64>),
     samples: usize,
-    advice: Option<Advice>,
+    advice: Option<SizeAdvice>,
 }
 
 async fn look(cluster: &Cluster, namespace: Option<&str>, typed: &str, now: Timestamp) -> Result<Answer> {
@@ -86,7 +86,7 @@ async fn used(
     warnings: &mut Vec<String>,
 ) -> Result<Vec<(String, u64, f64)>> {
     let namespace = target.namespace.as_deref().unwrap_or_default();
-    let scope = Scope { kind: &target.kind, namespace, name: &target.name };
+    let scope = MetricScope { kind: &target.kind, namespace, name: &target.name };
     let promql = prometheus.each_container(name(resource), scope, STEP);
     let answer = prometheus.range(&promql, Range::before(now, BACK, STEP)).await?;
     warnings.extend(answer.warnings);
@@ -201,7 +201,7 @@ fn to_answer(
         fields.push(("Command".to_string(), lines.join("\n")));
     }
     if !warnings.is_empty() {
-        let words = format!("Prometheus warns that parts may be missing: {}", warnings.join("; "));
+        let words = format!("Prometheus warns that data may be missing: {}", warnings.join("; "));
         fields.push(("partial".to_string(), words));
     }
     Answer {
@@ -214,7 +214,8 @@ fn to_answer(
     }
 }
 
-/// Returns a command for each container whose request differs by 10 % or more, with a label.
+/// Returns a button label and a command for each container whose request differs from the
+/// recommendation by 10 % or more.
 fn commands(target: &ObjectRef, cluster: &str, rows: &[ResourceRow]) -> Vec<(String, String)> {
     let kind = crate::cluster::by_word(&target.kind).and_then(|kind| kind.short.first().copied());
     let kind = kind.map_or_else(|| target.kind.to_lowercase(), str::to_string);

@@ -20,7 +20,7 @@ impl Query for Top {
 
     fn command(&self) -> clap::Command {
         clap::Command::new("top")
-            .about("Show what pods or nodes use, most CPU first")
+            .about("Show CPU and memory usage of pods or nodes, highest CPU first")
             .arg(
                 clap::Arg::new("what")
                     .value_name("KIND")
@@ -107,7 +107,12 @@ async fn pods(cluster: &Cluster, namespace: Option<&str>, labels: Option<&str>) 
     } else {
         &["NAME", "CPU(cores)", "MEMORY(bytes)"]
     };
-    Ok(table(format!("Use of pods in {}", place(cluster, namespace)), header, rows.collect(), used.len()))
+    Ok(table(
+        format!("Resource usage of pods in {}", place(cluster, namespace)),
+        header,
+        rows.collect(),
+        used.len(),
+    ))
 }
 
 async fn nodes(cluster: &Cluster, labels: Option<&str>) -> Result<Answer> {
@@ -128,7 +133,7 @@ async fn nodes(cluster: &Cluster, labels: Option<&str>) -> Result<Answer> {
         })
         .collect();
     rows.sort_by(|a, b| b.0.cmp(&a.0).then_with(|| a.1.cmp(&b.1)));
-    let (count, title) = (rows.len(), format!("Use of nodes in {}", cluster.name()));
+    let (count, title) = (rows.len(), format!("Resource usage of nodes in {}", cluster.name()));
     let header = ["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"];
     Ok(table(title, &header, rows.into_iter().take(ROWS).map(|(_, row)| row).collect(), count))
 }

@@ -3,7 +3,7 @@
 
 use super::plan::{ExpectedObject, Planner, present};
 use super::planned::{PlannedStep, Undo};
-use super::scope::Bound;
+use super::scope::Binding;
 use super::secret::MaskedValue;
 use crate::catalogue::{Kind, PlanContext, PlanError, Result};
 use crate::cluster::ClusterError;
@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 /// Maximum length of generated names. A Job's name is also a label of its pods (63 characters).
 const LONGEST_NAME: usize = 63;
 
-type Argument = (Option<String>, Formula);
+type NamedFormula = (Option<String>, Formula);
 
 fn invalid<T>(why: impl Into<String>) -> Result<T> {
     Err(PlanError::Invalid(why.into()))
@@ -25,7 +25,7 @@ impl Planner<'_> {
     pub async fn call(
         &mut self,
         name: &str,
-        arguments: &[Argument],
+        arguments: &[NamedFormula],
         binds: Option<&str>,
     ) -> Result<Vec<PlannedStep>> {
         match (name, arguments) {
@@ -109,7 +109,7 @@ impl Planner<'_> {
         &mut self,
         method: &str,
         template: &str,
-        rest: &[Argument],
+        rest: &[NamedFormula],
         binds: Option<&str>,
     ) -> Result<PlannedStep> {
         let (body, undo) = match rest {
@@ -127,7 +127,7 @@ impl Planner<'_> {
             body,
             answer,
         };
-        // People approve what Petrel sends now, and what it sends to take that back.
+        // People approve both the HTTP call and its undo call.
         let mut diff = String::new();
         let undo = match undo {
             Some(undo) => {
@@ -155,7 +155,7 @@ impl Planner<'_> {
         while !self.answers.insert(unique.clone()) {
             unique = format!("{name}_{}", self.answers.len());
         }
-        self.scope.bind(name, Bound::Later(Formula::Read(Read::Answer(unique.clone()))));
+        self.scope.bind(name, Binding::Later(Formula::Read(Read::Answer(unique.clone()))));
         unique
     }
 
@@ -188,7 +188,7 @@ impl Planner<'_> {
         self.draft_new(&object, &body)?;
         if let Some(name) = binds {
             let known = json!({"metadata": {"name": object.name, "namespace": object.namespace}});
-            self.scope.bind(name, Bound::Object(known, object.clone()));
+            self.scope.bind(name, Binding::Object(known, object.clone()));
         }
         Ok(PlannedStep {
             diff: changed(&diff_new(&readable(&body))),
@@ -219,14 +219,19 @@ impl Planner<'_> {
 
     /// Plans an action of the catalogue as part of the runbook.
     /// Copies the steps of the action's plan, and adds a wait for its verification.
-    async fn action(&mut self, name: &str, target: &Formula, given: &[Argument]) -> Result<Vec<PlannedStep>> {
+    async fn action(
+        &mut self,
+        name: &str,
+        target: &Formula,
+        given: &[NamedFormula],
+    ) -> Result<Vec<PlannedStep>> {
         let called = name.replace('_', "-");
         let Some(action) = catalogue::built_in().iter().find(|action| action.name() == called) else {
             return invalid(format!("there is no action {name}(…)"));
         };
         let (target, namespace) = match self.scope.bound(target).await? {
-            Bound::Object(_, object) => (format!("{}/{}", object.kind, object.name), object.namespace),
-            Bound::Value(MaskedValue { value: Value::String(target), .. }) => {
+            Binding::Object(_, object) => (format!("{}/{}", object.kind, object.name), object.namespace),
+            Binding::Value(MaskedValue { value: Value::String(target), .. }) => {
                 (target, self.scope.context.target.namespace.clone())
             }
             _ => return invalid(format!("{name}(…): {target} is not a target")),

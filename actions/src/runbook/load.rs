@@ -2,7 +2,7 @@
 
 use super::{Accepts, Declared, Runbook, plan, rights};
 use crate::catalogue::{Action, Definition, Kind, Parameter, PlanContext, PlanError, Targets, quote};
-use crate::cluster::{Resource, Right, Verb, by_word};
+use crate::cluster::{RbacResource, Right, Verb, by_word};
 use crate::objects::Named;
 use crate::secret::{hide, is_no_secret, is_secret_field};
 use futures::future::BoxFuture;
@@ -59,7 +59,7 @@ impl Runbook {
 }
 
 /// Converts a permission to the form that action definitions use.
-fn declared(right: Right) -> (&'static [Verb], &'static [Resource]) {
+fn declared(right: Right) -> (&'static [Verb], &'static [RbacResource]) {
     (keep([right.verb]), keep([right.resource]))
 }
 
@@ -76,7 +76,7 @@ impl Action for RunbookAction {
     fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
         for one in self.runbook.parameters.iter().filter(|one| one.kind == Accepts::Text) {
             let text = parameters[&one.name].as_str().unwrap_or_default();
-            // The name of a Secret is no secret.
+            // The name of a Kubernetes Secret is not confidential.
             let is_secret =
                 is_secret_field(&one.name) && !one.name.ends_with("secret") && !is_no_secret(text);
             if is_secret || hide(text) != text {

@@ -4,7 +4,7 @@
 use super::change::FieldChange;
 use super::impact::Impact;
 use super::planned::{PlannedStep, Undo, assemble};
-use super::scope::{Bound, Scope, reference_of};
+use super::scope::{Binding, VariableScope, reference_of};
 use super::secret::MaskedValue;
 use super::{Precondition, Runbook, Statement, change};
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, chosen, counted};
@@ -36,7 +36,7 @@ pub struct ExpectedObject {
 
 pub struct Planner<'a> {
     pub runbook: &'a Runbook,
-    pub scope: Scope<'a>,
+    pub scope: VariableScope<'a>,
     /// The expected objects. The keys contain no uid.
     pub drafts: BTreeMap<ObjectRef, ExpectedObject>,
     /// True if the API server can test the next change with a dry run.
@@ -53,7 +53,7 @@ pub struct Planner<'a> {
 pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanContext<'_>) -> Result<Plan> {
     let mut planner = Planner {
         runbook,
-        scope: Scope::new(context),
+        scope: VariableScope::new(context),
         drafts: BTreeMap::new(),
         can_try: true,
         blast: Blast::default(),
@@ -66,7 +66,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
     planner.before().await?;
     let mut planned = planner.walk(&runbook.steps).await?;
     if !planned.iter().any(|one| one.acts) {
-        return Err(PlanError::Nothing("everything is already as the runbook wants it".into()));
+        return Err(PlanError::Nothing("the runbook would change nothing".into()));
     }
     if let Some(time) = &runbook.lasts {
         let condition = Condition::Live { until: None, fails: None, show: None };
@@ -135,7 +135,7 @@ impl Planner<'_> {
                 }
                 _ => given.clone(),
             };
-            self.scope.bind(&declared.name, Bound::Value(MaskedValue::open(value)));
+            self.scope.bind(&declared.name, Binding::Value(MaskedValue::open(value)));
         }
     }
 
@@ -149,13 +149,13 @@ impl Planner<'_> {
             let all = chosen(cluster, &object).await?;
             self.blast.facts.push(counted(&object.kind, all.len()));
             let named: Vec<ObjectRef> = all.iter().map(reference_of).collect();
-            self.scope.bind(&self.runbook.target, Bound::Objects(all.into_iter().zip(named).collect()));
+            self.scope.bind(&self.runbook.target, Binding::Objects(all.into_iter().zip(named).collect()));
             return Ok(asked.clone());
         }
         let seen = cluster.get(&object).await?;
         let target = Target { uid: Some(text(&seen, "/metadata/uid")), ..asked.clone() };
         let object = ObjectRef { uid: target.uid.clone(), ..object };
-        self.scope.bind(&self.runbook.target, Bound::Object(seen, object));
+        self.scope.bind(&self.runbook.target, Binding::Object(seen, object));
         Ok(target)
     }
 
@@ -283,18 +283,19 @@ impl Planner<'_> {
         at_once: u32,
         steps: &[Statement],
     ) -> Result<Vec<PlannedStep>> {
-        let items: Vec<(String, Bound)> = match self.scope.bound(items).await? {
-            Bound::Objects(all) => {
-                let item =
-                    |(value, object): (Value, ObjectRef)| (object.name.clone(), Bound::Object(value, object));
+        let items: Vec<(String, Binding)> = match self.scope.bound(items).await? {
+            Binding::Objects(all) => {
+                let item = |(value, object): (Value, ObjectRef)| {
+                    (object.name.clone(), Binding::Object(value, object))
+                };
                 all.into_iter().map(item).collect()
             }
-            Bound::Value(MaskedValue { value: Value::Array(all), shown }) => {
+            Binding::Value(MaskedValue { value: Value::Array(all), shown }) => {
                 let item = |(index, value): (usize, Value)| {
                     let shown = shown.get(index).cloned().unwrap_or_default();
                     let name = shown.as_str().or(shown["name"].as_str());
                     let label = name.map_or_else(|| shown.to_string(), str::to_string);
-                    (label, Bound::Value(MaskedValue { value, shown }))
+                    (label, Binding::Value(MaskedValue { value, shown }))
                 };
                 all.into_iter().enumerate().map(item).collect()
             }

@@ -115,8 +115,8 @@ fn longest(steps: &[Step]) -> i64 {
     groups.map(|group| group.iter().map(waits).max().unwrap_or(0)).sum()
 }
 
-/// Returns the undo steps, with the last change first.
-/// Each object has one undo step for all its fields. After a `no_undo` step, it gets another one.
+/// Returns the undo steps, with the last change first. Each object has one undo step for all its
+/// fields. Changes after a `no_undo` step get a separate undo step.
 fn undo(planned: &[PlannedStep]) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
     let segments: Vec<&[PlannedStep]> = planned.split(|one| matches!(one.step, Step::NoUndo)).collect();

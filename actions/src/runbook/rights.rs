@@ -3,7 +3,7 @@
 use super::{Precondition, Runbook, Statement};
 use crate::catalogue::built_in;
 use crate::cluster::Verb::{Create, Delete, Get, List, Patch};
-use crate::cluster::{KINDS, Kind, POD_EXEC, Resource, Right, Verb};
+use crate::cluster::{BuiltInKind, KINDS, POD_EXEC, RbacResource, Right, Verb};
 use kube::core::{ApiResource, GroupVersionKind};
 use ledger::Formula;
 use serde_json::Value;
@@ -57,7 +57,7 @@ impl RunbookRights {
         let group =
             built_in_kind(kind).map_or(kind.split_once('.').unwrap_or_default().1, |known| known.group());
         // Leak the names, because a `Right` has `'static` texts. Runbooks stay in memory anyway.
-        let resource = Resource(String::leak(group.into()), String::leak(plural(kind) + part));
+        let resource = RbacResource(String::leak(group.into()), String::leak(plural(kind) + part));
         self.rights.extend(verbs.iter().map(|verb| Right { resource, verb: *verb }));
     }
 
@@ -184,7 +184,7 @@ impl RunbookRights {
     }
 }
 
-fn built_in_kind(kind: &str) -> Option<&'static Kind> {
+fn built_in_kind(kind: &str) -> Option<&'static BuiltInKind> {
     let (name, group) = kind.split_once('.').unwrap_or((kind, ""));
     KINDS.iter().find(|known| known.kind == name && (group.is_empty() || known.group() == group))
 }

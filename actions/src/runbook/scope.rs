@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug)]
-pub enum Bound {
+pub enum Binding {
     Value(MaskedValue),
     /// An object of the cluster. Its value is null if the object does not exist.
     /// If the run creates the object, the value contains only its name and namespace.
@@ -22,19 +22,19 @@ pub enum Bound {
     Later(Formula),
 }
 
-pub struct Scope<'a> {
+pub struct VariableScope<'a> {
     pub context: PlanContext<'a>,
-    names: BTreeMap<String, Bound>,
+    names: BTreeMap<String, Binding>,
     /// Objects besides the target whose values the plan can contain.
     pub reads: BTreeSet<ObjectRef>,
 }
 
-impl<'a> Scope<'a> {
-    pub fn new(context: PlanContext<'a>) -> Scope<'a> {
-        Scope { context, names: BTreeMap::new(), reads: BTreeSet::new() }
+impl<'a> VariableScope<'a> {
+    pub fn new(context: PlanContext<'a>) -> VariableScope<'a> {
+        VariableScope { context, names: BTreeMap::new(), reads: BTreeSet::new() }
     }
 
-    pub fn bind(&mut self, name: &str, to: Bound) {
+    pub fn bind(&mut self, name: &str, to: Binding) {
         self.names.insert(name.to_string(), to);
     }
 
@@ -49,7 +49,7 @@ impl<'a> Scope<'a> {
         if known.is_open() {
             return Ok(known.value);
         }
-        Err(PlanError::Invalid(format!("{formula} contains a secret, which everybody could read here")))
+        Err(PlanError::Invalid(format!("{formula} contains a secret, which everybody would see")))
     }
 
     /// Evaluates a formula now. Reads the live state if the formula needs it.
@@ -76,7 +76,7 @@ impl<'a> Scope<'a> {
     }
 
     /// Evaluates a formula for a variable. Objects of the cluster keep their reference.
-    pub async fn bound(&mut self, formula: &Formula) -> Result<Bound> {
+    pub async fn bound(&mut self, formula: &Formula) -> Result<Binding> {
         if let Formula::Name(name) = self.resolve(formula).await?
             && let Some(known) = self.names.get(&name)
         {
@@ -86,15 +86,15 @@ impl<'a> Scope<'a> {
         let mut reads = BTreeSet::new();
         folded.reads(&mut reads);
         if reads.iter().any(Read::is_answer) {
-            return Ok(Bound::Later(folded));
+            return Ok(Binding::Later(folded));
         }
-        self.known(formula).await.map(Bound::Value)
+        self.known(formula).await.map(Binding::Value)
     }
 
     /// Returns the object that a formula refers to, such as `pool` or `object("Node", name)`.
     pub async fn object(&mut self, formula: &Formula) -> Result<(Value, ObjectRef)> {
         match self.bound(formula).await? {
-            Bound::Object(value, object) => Ok((value, object)),
+            Binding::Object(value, object) => Ok((value, object)),
             _ => Err(PlanError::Invalid(format!("{formula} is not an object of the cluster"))),
         }
     }
@@ -120,7 +120,7 @@ impl<'a> Scope<'a> {
         Ok(marked(folded, resolved.fold(&|name| self.shown(name)).ok().as_ref()))
     }
 
-    /// Replaces variables like [`Scope::fold`], but hides secrets, because people see the result.
+    /// Replaces variables like [`VariableScope::fold`], but hides secrets, because people see the result.
     pub async fn fold_to_show(&mut self, formula: &Formula) -> Result<Formula> {
         let resolved = self.resolve(formula).await?;
         resolved.fold(&|name| self.shown(name)).map_err(PlanError::Invalid)
@@ -128,18 +128,18 @@ impl<'a> Scope<'a> {
 
     fn meaning(&self, name: &str) -> Option<Meaning> {
         Some(match self.names.get(name)? {
-            Bound::Value(known) => Meaning { value: known.value.clone(), object: None },
-            Bound::Object(value, object) => Meaning { value: value.clone(), object: Some(object.clone()) },
-            Bound::Objects(all) => {
+            Binding::Value(known) => Meaning { value: known.value.clone(), object: None },
+            Binding::Object(value, object) => Meaning { value: value.clone(), object: Some(object.clone()) },
+            Binding::Objects(all) => {
                 Meaning { value: all.iter().map(|(value, _)| value.clone()).collect(), object: None }
             }
-            Bound::Later(_) => return None,
+            Binding::Later(_) => return None,
         })
     }
 
-    /// Returns the value of a variable like [`Scope::meaning`], without secrets.
+    /// Returns the value of a variable like [`VariableScope::meaning`], without secrets.
     fn shown(&self, name: &str) -> Option<Meaning> {
-        if let Some(Bound::Value(known)) = self.names.get(name) {
+        if let Some(Binding::Value(known)) = self.names.get(name) {
             return Some(Meaning { value: known.shown.clone(), object: None });
         }
         self.meaning(name).map(|known| Meaning { value: masked(&known.value), object: known.object })
@@ -151,7 +151,7 @@ impl<'a> Scope<'a> {
         Box::pin(async move {
             Ok(match formula {
                 Formula::Name(name) => match self.names.get(name) {
-                    Some(Bound::Later(later)) => later.clone(),
+                    Some(Binding::Later(later)) => later.clone(),
                     _ => formula.clone(),
                 },
                 Formula::Value(_) | Formula::Secret(_) | Formula::Read(_) => formula.clone(),
@@ -184,7 +184,7 @@ impl<'a> Scope<'a> {
                     }
                     ("header", [Formula::Name(answer), Formula::Value(Value::String(header))]) => {
                         match self.names.get(answer) {
-                            Some(Bound::Later(Formula::Read(Read::Answer(answer)))) => {
+                            Some(Binding::Later(Formula::Read(Read::Answer(answer)))) => {
                                 Formula::Read(Read::Header(answer.clone(), header.to_ascii_lowercase()))
                             }
                             _ => {
@@ -207,7 +207,7 @@ impl<'a> Scope<'a> {
                         if !self.names.contains_key(&key) {
                             let value = self.context.cluster.find(&object).await?.unwrap_or_default();
                             let uid = value["metadata"]["uid"].as_str().map(str::to_string);
-                            self.bind(&key, Bound::Object(value, ObjectRef { uid, ..object }));
+                            self.bind(&key, Binding::Object(value, ObjectRef { uid, ..object }));
                         }
                         Formula::Name(key)
                     }
@@ -222,7 +222,7 @@ impl<'a> Scope<'a> {
                             };
                             pods.sort_by_key(|pod| text(pod, "/metadata/name"));
                             let named: Vec<ObjectRef> = pods.iter().map(reference_of).collect();
-                            self.bind(&key, Bound::Objects(pods.into_iter().zip(named).collect()));
+                            self.bind(&key, Binding::Objects(pods.into_iter().zip(named).collect()));
                         }
                         Formula::Name(key)
                     }
@@ -242,7 +242,7 @@ impl<'a> Scope<'a> {
 
     /// Fills the variables into a PromQL query. Fails if the query would contain a secret.
     fn query(&self, template: &str) -> Result<String> {
-        let fill = |values: template::Values<'_>| template::promql(template, values);
+        let fill = |values: template::ValueLookup<'_>| template::promql(template, values);
         let query = fill(&|name| Some(self.meaning(name)?.value)).map_err(PlanError::Invalid)?;
         match fill(&|name| Some(self.shown(name)?.value)) {
             Ok(shown) if shown == query => Ok(query),

@@ -19,7 +19,7 @@ impl MaskedValue {
     }
 
     /// Returns true if the value contains no secret.
-    /// Secrets with their field names do not count, because Petrel masks them later.
+    /// Secrets that still have their field names do not count, because Petrel masks them later.
     pub fn is_open(&self) -> bool {
         !has_text(&self.value) || self.value == self.shown || masked(&self.value) == self.shown
     }

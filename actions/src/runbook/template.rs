@@ -1,15 +1,15 @@
 //! Replaces `$name` in PromQL queries and service addresses by values.
 //! Values are escaped, so they cannot change the surrounding query or address (G12).
 
-use ledger::{Formula, Operation};
+use ledger::{Formula, FormulaOperation};
 use serde_json::Value;
 
-pub type Values<'a> = &'a dyn Fn(&str) -> Option<Value>;
+pub type ValueLookup<'a> = &'a dyn Fn(&str) -> Option<Value>;
 
 /// Fills values into a PromQL query that contains variables such as `$name`.
 /// Escapes values in quotes. After `=~` and `!~`, also escapes them as regular expressions.
 /// Variables outside of quotes must be numbers.
-pub fn promql(template: &str, values: Values<'_>) -> Result<String, String> {
+pub fn promql(template: &str, values: ValueLookup<'_>) -> Result<String, String> {
     let mut query = String::with_capacity(template.len() + 32);
     let (mut quote, mut is_pattern) = (None, false);
     let mut rest = template;
@@ -70,7 +70,7 @@ pub fn address(template: &str) -> Formula {
     if !rest.is_empty() || parts.is_empty() {
         parts.push(text(rest));
     }
-    let join = |before, part| Formula::Operation(Box::new(before), Operation::Plus, Box::new(part));
+    let join = |before, part| Formula::Operation(Box::new(before), FormulaOperation::Plus, Box::new(part));
     parts.into_iter().reduce(join).unwrap_or_else(|| text(""))
 }
 
@@ -81,7 +81,7 @@ fn name(text: &str) -> Option<(&str, &str)> {
     behind.starts_with(|first: char| first.is_ascii_alphabetic()).then(|| behind.split_at(end))
 }
 
-fn value(name: &str, values: Values<'_>) -> Result<Value, String> {
+fn value(name: &str, values: ValueLookup<'_>) -> Result<Value, String> {
     match values(name) {
         None => Err(format!("${name} is not defined")),
         Some(Value::Null) => Err(format!("{name} is missing")),

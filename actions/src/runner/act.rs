@@ -105,7 +105,8 @@ impl Attempt<'_> {
         let asks = match &taken {
             // A denial is final. Otherwise, the requester could ask until somebody approves.
             StepResult::Denied(why) => can_undo.then(|| Asks::Denied { why: redact(why) }),
-            // If the run has changed nothing yet, a new request is as good as a retry.
+            // If the run has changed nothing yet, do not offer a retry: a new request does the
+            // same.
             _ => {
                 messages::has_changed(&plan.steps, &self.records).then(|| Asks::Failure { why: redact(why) })
             }

@@ -1,6 +1,6 @@
 //! One attempt to execute a run: its phases, and the records of its steps.
 
-use super::condition::Verified;
+use super::condition::VerifyOutcome;
 use super::hold::Hold;
 use super::worker::Runner;
 use crate::cluster::{Cluster, ClusterError};
@@ -123,7 +123,7 @@ fn never_continued(claim: &Claim, why: &str, next: &str) -> Ended {
         true => Ended::Failed(messages::nothing_done(why, next)),
         false => {
             let mut steps = claim.steps.clone();
-            // Nobody has checked whether a step that had begun took place.
+            // The outcome of a started step was never read back, so it is unknown.
             for step in steps.iter_mut().filter(|step| step.state == StepState::Intended) {
                 step.state = StepState::Unknown;
             }
@@ -178,20 +178,20 @@ impl<'a> Attempt<'a> {
             Some(because) => because,
             None => match Box::pin(self.verify()).await? {
                 // Somebody may have ended the temporary change early.
-                Verified::Holds | Verified::Cancelled(_) if self.is_temporary() => {
+                VerifyOutcome::Holds | VerifyOutcome::Cancelled(_) if self.is_temporary() => {
                     messages::TIME_IS_OVER.into()
                 }
-                Verified::Holds => return self.verified().await,
-                Verified::Fails(because) => because,
-                Verified::Reverted(tool) if self.plan().undoable(&self.records).len() <= 1 => {
+                VerifyOutcome::Holds => return self.verified().await,
+                VerifyOutcome::Fails(because) => because,
+                VerifyOutcome::Reverted(tool) if self.plan().undoable(&self.records).len() <= 1 => {
                     return Ok(Exit::Ended(Ended::Failed(messages::reverted(tool))));
                 }
-                Verified::Reverted(tool) => messages::reverted(tool),
+                VerifyOutcome::Reverted(tool) => messages::reverted(tool),
                 // These changes are undone even if somebody cancels the run.
-                Verified::Cancelled(by) if self.is_temporary() || self.plan().fault().is_some() => {
+                VerifyOutcome::Cancelled(by) if self.is_temporary() || self.plan().fault().is_some() => {
                     format!("cancelled by {by}")
                 }
-                Verified::Cancelled(by) => {
+                VerifyOutcome::Cancelled(by) => {
                     let note = messages::cancelled_in_verify(&by, self.plan(), &self.records);
                     return Ok(Exit::Ended(Ended::Cancelled(note)));
                 }

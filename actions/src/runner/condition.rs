@@ -7,7 +7,7 @@ use ledger::{Actor, Condition, ObjectRef};
 use serde_json::Value;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verified {
+pub(super) enum VerifyOutcome {
     Holds,
     /// The change did not help, for this reason.
     Fails(String),
@@ -127,7 +127,7 @@ pub fn trouble(object: &ObjectRef, seen: Option<&Value>) -> Option<String> {
 fn missing(condition: &Condition, object: &ObjectRef, replaced: bool) -> Holding {
     let what = format!("{} {}", object.kind, object.name);
     match (condition, replaced) {
-        // The fault is gone together with its object.
+        // If the object was deleted, its fault is gone too.
         (Condition::Changed { .. }, _) => Holds,
         (_, true) => Fails(format!("{what} was replaced by another of the same name")),
         (Condition::JobComplete { .. }, false) => {
@@ -207,7 +207,7 @@ fn replicas(seen: &Value, count: i64) -> Holding {
     let wanted = seen.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
     if wanted != count {
         return Fails(format!(
-            "{wanted} replicas are wanted now, not {count}: someone or something else has scaled it"
+            "someone or something else has scaled the workload to {wanted} replicas instead of {count}"
         ));
     }
     if !observed(seen) {
@@ -269,7 +269,7 @@ fn deployment(seen: &Value, written: Option<LastWrites<'_>>) -> Holding {
     } else if updated < wanted {
         format!("{updated} of {wanted} pods updated")
     } else if all > updated {
-        format!("{updated} of {wanted} pods updated, {} old ones must still terminate", all - updated)
+        format!("{updated} of {wanted} pods updated, {} still to terminate", all - updated)
     } else if available < updated {
         format!("{available} of {updated} pods ready")
     } else {

@@ -27,7 +27,7 @@ fn a_deployment_is_rolled_out_by_the_rules_of_kubectl() {
         (status(1, 3, 3, 3), waiting("waiting for the controller to see the change")),
         (json!({}), waiting("waiting for the controller to see the change")),
         (status(2, 1, 4, 3), waiting("1 of 3 pods updated")),
-        (status(2, 3, 4, 3), waiting("3 of 3 pods updated, 1 old ones must still terminate")),
+        (status(2, 3, 4, 3), waiting("3 of 3 pods updated, 1 still to terminate")),
         (status(2, 3, 3, 2), waiting("2 of 3 pods ready")),
         (status(2, 3, 3, 3), Holds),
         (late, Fails("the rollout exceeded its progress deadline: ReplicaSet x has timed out".into())),
@@ -166,7 +166,7 @@ fn the_number_of_replicas_must_be_exact_and_all_ready() {
             2,
             4,
             json!({"observedGeneration": 2}),
-            Fails("4 replicas are wanted now, not 6: someone or something else has scaled it".into()),
+            Fails("someone or something else has scaled the workload to 4 replicas instead of 6".into()),
         ),
     ];
     for (generation, wanted, status, expected) in table {

@@ -116,7 +116,7 @@ async fn evict(
 
 /// Returns true if the scheduler can place the pod on a cordoned node.
 fn tolerates_cordon(pod: &Value) -> bool {
-    // A toleration without a key or an effect is for all of them.
+    // A toleration without a key matches all keys. The same is true for the effect.
     let is = |toleration: &Value, field: &str, value: &str| {
         ["", value].contains(&toleration[field].as_str().unwrap_or_default())
     };

@@ -138,7 +138,7 @@ impl StepOutcome {
     }
 }
 
-/// What an object shows about a change.
+/// Whether a change has happened, according to the object that was read back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ChangeEvidence {
     /// The change happened.

@@ -50,7 +50,7 @@ fn a_taint_that_kubernetes_adds_is_nobodys_change() {
     assert_ne!(spec(&node(&[])), spec(&node(&[&given])));
 }
 
-/// If notations counted as a change, Petrel would never undo `cpu-burst --cpu 0.5`.
+/// If `0.5` and `500m` counted as different, Petrel would never undo `cpu-burst --cpu 0.5`.
 #[test]
 fn a_quantity_is_the_same_in_every_notation() {
     let resize = |cpu: Value| {

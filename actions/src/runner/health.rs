@@ -8,7 +8,7 @@ use ledger::{Condition, ObjectRef};
 use serde_json::Value;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Health {
+pub enum TargetHealth {
     /// The rollout is complete, and no pod crash-loops or fails to pull its image.
     Healthy,
     /// The workload is not healthy, for this reason.
@@ -18,12 +18,12 @@ pub enum Health {
 }
 
 /// Checks a workload once.
-pub async fn health(cluster: &Cluster, namespace: Option<&str>, kind: &str, name: &str) -> Health {
+pub async fn health(cluster: &Cluster, namespace: Option<&str>, kind: &str, name: &str) -> TargetHealth {
     let Some(kind) = by_word(&kind.to_ascii_lowercase()) else {
-        return Health::Unknown(format!("Petrel does not know the kind {kind}"));
+        return TargetHealth::Unknown(format!("Petrel does not know the kind {kind}"));
     };
     if !WORKLOADS.contains(&kind.kind) {
-        return Health::Unknown(format!("a {} has no rollout", kind.kind));
+        return TargetHealth::Unknown(format!("a {} has no rollout", kind.kind));
     }
     let object = ObjectRef::new(kind.api_version, kind.kind, namespace, name);
     let looked = async {
@@ -33,15 +33,15 @@ pub async fn health(cluster: &Cluster, namespace: Option<&str>, kind: &str, name
     };
     let (seen, all) = match looked.await {
         Ok(looked) => looked,
-        Err(error) => return Health::Unknown(error.to_string()),
+        Err(error) => return TargetHealth::Unknown(error.to_string()),
     };
     if let Some(pod) = all.iter().find(|pod| pods::in_trouble(pod)) {
         let pod = pod["metadata"]["name"].as_str().unwrap_or("one of its pods");
-        return Health::Unhealthy(format!("{pod} crash-loops or cannot pull its image"));
+        return TargetHealth::Unhealthy(format!("{pod} crash-loops or cannot pull its image"));
     }
     match condition::look(&Condition::RolloutComplete { object }, Some(&seen), None) {
-        Holding::Holds => Health::Healthy,
-        Holding::Waiting(why) | Holding::Fails(why) => Health::Unhealthy(why),
-        Holding::Inconclusive(why) => Health::Unknown(why),
+        Holding::Holds => TargetHealth::Healthy,
+        Holding::Waiting(why) | Holding::Fails(why) => TargetHealth::Unhealthy(why),
+        Holding::Inconclusive(why) => TargetHealth::Unknown(why),
     }
 }

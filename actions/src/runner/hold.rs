@@ -167,7 +167,7 @@ fn surely(lease: Duration) -> Duration {
     lease - lease / 5
 }
 
-/// Delays between retries. Each one is half as long again as the one before, up to a limit.
+/// Delays between retries. Each delay is 1.5 times the previous one, up to a limit.
 #[derive(Clone, Debug)]
 pub(super) struct Pace {
     next: Duration,

@@ -6,7 +6,7 @@ use super::effect::generation;
 use crate::cluster::Cluster;
 use crate::live;
 use crate::secret::is_secret_field;
-use ledger::{Condition, Formula, LiveValues, Operation, Read};
+use ledger::{Condition, Formula, FormulaOperation, LiveValues, Read};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -74,7 +74,7 @@ pub(super) async fn count_from_now(cluster: &Cluster, conditions: &mut [Conditio
         left.reads(&mut reads);
         if let Ok(all) = left.value(&live::read(cluster, reads).await) {
             let all = Box::new(Formula::Value(all));
-            let done = Formula::Operation(all.clone(), Operation::Minus, Box::new(left));
+            let done = Formula::Operation(all.clone(), FormulaOperation::Minus, Box::new(left));
             *show = Some(Formula::List(vec![done, *all]));
         }
     }
@@ -84,8 +84,8 @@ pub(super) async fn count_from_now(cluster: &Cluster, conditions: &mut [Conditio
 /// Some services write numbers as texts.
 fn falling(until: &Formula) -> Option<Formula> {
     match until {
-        Formula::Operation(left, Operation::And, right) => falling(left).or_else(|| falling(right)),
-        Formula::Operation(left, Operation::Equal, right) => {
+        Formula::Operation(left, FormulaOperation::And, right) => falling(left).or_else(|| falling(right)),
+        Formula::Operation(left, FormulaOperation::Equal, right) => {
             let is_zero = matches!(&**right, Formula::Value(zero) if *zero == 0 || *zero == "0");
             (is_zero && !is_secret(left)).then(|| Formula::Call("quantity".into(), vec![(**left).clone()]))
         }
@@ -107,22 +107,24 @@ fn done(show: &Formula, live: &LiveValues) -> Option<String> {
 /// `now(StrimziPodSet events).status.readyPods is 3 of 5`.
 fn missing(formula: &Formula, live: &LiveValues) -> String {
     match formula {
-        Formula::Operation(left, Operation::And, right) => match left.value(live) {
+        Formula::Operation(left, FormulaOperation::And, right) => match left.value(live) {
             Ok(Value::Bool(true)) => missing(right, live),
             _ => missing(left, live),
         },
-        Formula::Operation(left, Operation::Equal, right) if is_secret(left) || is_secret(right) => {
-            "a secret has another value".into()
+        Formula::Operation(left, FormulaOperation::Equal, right) if is_secret(left) || is_secret(right) => {
+            "a secret does not have the expected value".into()
         }
-        Formula::Operation(left, Operation::Equal, right) => match (left.value(live), right.value(live)) {
-            (Ok(is), Ok(wanted)) => match (is.as_f64(), wanted.as_f64()) {
-                (Some(part), Some(all)) if (0.0..all).contains(&part) => {
-                    format!("{left} is {part} of {all}")
-                }
-                _ => format!("{left} is {is}, not {wanted}"),
-            },
-            _ => format!("{formula} is not true yet"),
-        },
+        Formula::Operation(left, FormulaOperation::Equal, right) => {
+            match (left.value(live), right.value(live)) {
+                (Ok(is), Ok(wanted)) => match (is.as_f64(), wanted.as_f64()) {
+                    (Some(part), Some(all)) if (0.0..all).contains(&part) => {
+                        format!("{left} is {part} of {all}")
+                    }
+                    _ => format!("{left} is {is}, not {wanted}"),
+                },
+                _ => format!("{formula} is not true yet"),
+            }
+        }
         _ => format!("{formula} is not true yet"),
     }
 }
@@ -159,7 +161,7 @@ mod tests {
         let field =
             |from: Formula, name: &str| Formula::Field(Box::new(from), Box::new(Formula::Value(name.into())));
         let ready = field(field(Formula::Read(pool(name)), "status"), "ready");
-        Formula::Operation(Box::new(ready), Operation::Equal, Box::new(Formula::Value(wanted.into())))
+        Formula::Operation(Box::new(ready), FormulaOperation::Equal, Box::new(Formula::Value(wanted.into())))
     }
 
     fn live(generation: i64, ready: i64) -> LiveValues {
@@ -204,7 +206,7 @@ mod tests {
             Box::new(Formula::Value("password".into())),
         );
         let wanted = Box::new(Formula::Value("new".into()));
-        let until = Formula::Operation(Box::new(password), Operation::Equal, wanted);
+        let until = Formula::Operation(Box::new(password), FormulaOperation::Equal, wanted);
         let live = LiveValues::from([(pool("events"), json!({"password": "hunter2"}))]);
         let Waiting(line) = found(Some(until), None, &live, false) else { panic!("it waits") };
         assert!(!line.contains("hunter2"), "{line}");

@@ -97,7 +97,7 @@ pub(super) fn cancelled_between(by: &Actor, plan: &Plan, records: &[StepRecord])
 pub(super) fn cancelled_in_verify(by: &Actor, plan: &Plan, records: &[StepRecord]) -> String {
     let all = so_far(plan, records);
     format!(
-        "cancelled by {by}: {all}; verification was stopped, so nobody has checked that it helped. {}",
+        "cancelled by {by}: {all}; verification was stopped, so the change is not verified. {}",
         put_back(plan)
     )
 }
@@ -127,8 +127,10 @@ pub(super) fn unknown(
     let index = index as usize;
     let Some(what) = steps.get(index) else { return why.to_string() };
     let tell = match what {
-        Step::Exec { .. } => "The pod's status does not show it. Check inside the container.".to_string(),
-        Step::Subresource { .. } => "Compare it with the plan.".to_string(),
+        Step::Exec { .. } => {
+            "Check inside the container, because the pod's status does not show this.".to_string()
+        }
+        Step::Subresource { .. } => "Compare the object with the plan.".to_string(),
         Step::OnHost { .. } => "Check on the machine.".to_string(),
         Step::Http { .. } => "Ask the service that was called.".to_string(),
         Step::Helm { release, .. } => format!("`release {}` shows its history.", release.name),
@@ -144,7 +146,10 @@ pub(super) fn unknown(
         look.unwrap_or_default(),
     );
     if index > 0 {
-        words.push_str(&format!(" Before it, {}.", done_of(&steps[..index], &plan.target, phase, records)));
+        words.push_str(&format!(
+            " Before that step, {}.",
+            done_of(&steps[..index], &plan.target, phase, records)
+        ));
     }
     words
 }

@@ -38,5 +38,5 @@ mod worker;
 
 pub(crate) use condition::trouble;
 pub(crate) use effect::STEP_ANNOTATION;
-pub use health::{Health, health};
+pub use health::{TargetHealth, health};
 pub use worker::{Runner, RunnerConfig};

@@ -33,7 +33,7 @@ const LARGEST_ANSWER: usize = 64 << 10;
 const LEFT_OVER: &str = "Petrel stopped before it had an answer";
 
 /// The index of a step, its node, and the command that runs there.
-type Command<'a> = (u32, &'a ObjectRef, &'a [String]);
+type NodeCommand<'a> = (u32, &'a ObjectRef, &'a [String]);
 
 impl<'a> Attempt<'a> {
     /// Fills the answers of earlier calls into a step. The error says which value is missing.
@@ -107,7 +107,10 @@ impl<'a> Attempt<'a> {
         let (Ok(method), Ok(Value::String(address))) =
             (method.parse::<Method>(), address.value(&LiveValues::new()))
         else {
-            return Ok((StepResult::Failed(format!("{method} {address} is not possible")), None));
+            return Ok((
+                StepResult::Failed(format!("{method} {address} has an invalid method or address")),
+                None,
+            ));
         };
         let give_up = Instant::now() + self.patience();
         let mut pace = pace();
@@ -197,7 +200,7 @@ impl<'a> Attempt<'a> {
                 first = taken;
             }
         }
-        // If the plan has only these commands, end the run. People have nothing to decide.
+        // If the plan has only these commands, end the run without asking people how to continue.
         if commands.len() == self.plan().steps.len() && !failures.is_empty() {
             let note = in_words(commands.len(), &failures);
             return Err(Exit::Ended(if is_unknown { Ended::Unknown(note) } else { Ended::Failed(note) }));
@@ -223,9 +226,9 @@ impl<'a> Attempt<'a> {
     }
 
     /// Returns the command of this step, and those of the next steps that may run at the same time.
-    fn commands(&self, index: u32, at_once: u32) -> Vec<Command<'a>> {
+    fn commands(&self, index: u32, at_once: u32) -> Vec<NodeCommand<'a>> {
         let plan = self.plan();
-        let mut commands: Vec<Command<'a>> = Vec::new();
+        let mut commands: Vec<NodeCommand<'a>> = Vec::new();
         for (next, step) in (0..).zip(&plan.steps).skip(index as usize) {
             let Step::OnHost { node, command, .. } = step else { break };
             // Commands for the same node run one after the other.

@@ -14,7 +14,7 @@ const STAYS: Duration = Duration::from_secs(2);
 /// If a waiting container has this many restarts, its problem is not temporary.
 const RESTARTS: i64 = 2;
 
-/// Waiting reasons that usually last until somebody changes something.
+/// Reasons of waiting containers that usually last until somebody changes something.
 const STUCK: [&str; 7] = [
     "CrashLoopBackOff",
     "ImagePullBackOff",
@@ -88,8 +88,8 @@ pub(super) fn stable(
             if has_probe && restarts == 0 || age.is_none_or(|age| age >= stable_for) {
                 continue;
             }
-            // Also measure the time here, because the node's clock can be ahead. All first starts
-            // share one time, because an autoscaler can add pods all the time.
+            // Also measure with Petrel's clock, because the node's clock can be ahead. Containers
+            // without restarts share one timer, because an autoscaler can keep adding pods.
             let (pod, reason) = (if restarts > 0 { name } else { "" }.into(), format!("start {restarts}"));
             let first =
                 *sightings.entry(Trouble { pod, container: container.into(), reason }).or_insert(elapsed);

@@ -21,13 +21,13 @@ const EVERY: Duration = Duration::from_secs(1);
 /// Maximum number of runs that are checked at the same time, for each cluster.
 const AT_ONCE: usize = 16;
 
-/// Gives the targets of waiting runs to break-glass requests.
+/// Interrupts waiting runs whose targets a break-glass request needs.
 /// This loop is separate, because emergencies must not wait for slow clusters.
 pub(super) async fn leave_targets(runner: Arc<Runner>, stop: CancellationToken) {
     let mut ticker = Ticker::new(EVERY, &stop);
     while ticker.next().await {
         if let Err(error) = runner.ledger.leave_targets(Timestamp::now()).await {
-            tracing::warn!(%error, "cannot give targets to break-glass requests; trying again");
+            tracing::warn!(%error, "cannot interrupt waiting runs for break-glass requests; trying again");
         }
     }
 }
@@ -61,7 +61,7 @@ pub(super) async fn wake(runner: Arc<Runner>, stop: CancellationToken) {
     }
 }
 
-/// Checks a run when one of its cluster's places is free, or when the run's time is over.
+/// Checks a run when its cluster's semaphore has a permit, or at the run's deadline.
 async fn check(runner: &Runner, places: Arc<Semaphore>, due: DueRun) -> RunId {
     let left = due.until.map(|until| Timestamp::now().duration_until(until));
     let left = left.and_then(|left| Duration::try_from(left).ok()).unwrap_or_default();

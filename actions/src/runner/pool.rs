@@ -84,7 +84,7 @@ impl Runner {
     /// Executes a claimed run as long as this worker holds the lease.
     async fn hold(self: Arc<Self>, claim: Claim, hold: Hold, asked: Instant, held: Arc<Held>) {
         let request = &claim.request;
-        // Log lines show this span, and traces contain the next one.
+        // This span is for log lines. Traces use a separate span.
         let logged = tracing::info_span!(
             "run", request.id = %request.id, run.id = %claim.run.id, k8s.cluster.name = %request.plan.target.cluster,
             action = %request.plan.action, attempt = claim.run.attempt

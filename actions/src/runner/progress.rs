@@ -5,12 +5,12 @@ use serde_json::Value;
 
 /// The best state that a rollout has reached so far.
 #[derive(Default)]
-pub(super) struct Progress {
+pub(super) struct RolloutProgress {
     generation: i64,
     fewest_left: Option<i64>,
 }
 
-impl Progress {
+impl RolloutProgress {
     /// Returns true if fewer pods are left to update than at any earlier check.
     /// A pod that becomes ready several times counts once.
     /// If somebody changes the workload, the count starts again.
@@ -58,7 +58,7 @@ mod tests {
 
     /// Returns for each state of a Deployment with three pods whether it shows progress.
     fn advances(looks: &[(i64, i64, i64)]) -> Vec<bool> {
-        let mut progress = Progress::default();
+        let mut progress = RolloutProgress::default();
         let look = |&(updated, all, available): &(i64, i64, i64)| {
             let status = json!({"observedGeneration": 2, "updatedReplicas": updated, "replicas": all, "availableReplicas": available});
             let seen = json!({"metadata": {"generation": 2}, "spec": {"replicas": 3}, "status": status});
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_change_by_somebody_else_resets_the_progress() {
-        let mut progress = Progress::default();
+        let mut progress = RolloutProgress::default();
         assert!(!progress.advances(2, 5) && progress.advances(2, 4));
         assert!(!progress.advances(3, 20), "scaled up");
         assert!(progress.advances(3, 19));

@@ -37,7 +37,7 @@ impl Attempt<'_> {
             self.ask_compliance().await?;
         }
         let give_up = Instant::now() + self.patience();
-        let mut pace = pace();
+        let (mut pace, mut has_waited) = (pace(), false);
         loop {
             self.hold.go_on()?;
             let now = Timestamp::now();
@@ -52,7 +52,12 @@ impl Attempt<'_> {
                 self.postpone(now).await?;
             }
             let trouble = match Box::pin(self.look_again(step)).await {
-                Ok(Recheck::Holds(seen)) => return Ok(seen),
+                Ok(Recheck::Holds(seen)) => {
+                    if has_waited {
+                        self.show_progress("").await?;
+                    }
+                    return Ok(seen);
+                }
                 Ok(Recheck::Differs(plan)) => {
                     let intended = intended.then_some(index);
                     return Err(Box::pin(self.replan(&plan, intended, now)).await?);
@@ -74,8 +79,17 @@ impl Attempt<'_> {
                 return Err(never(&trouble, "Request the change again when the cluster answers."));
             }
             tracing::warn!(trouble, "waiting for the cluster before the first step");
+            if !has_waited {
+                self.show_progress(&format!("Nothing has changed yet. Trying again: {trouble}")).await?;
+                has_waited = true;
+            }
             self.hold.pause(pace.next()).await?;
         }
+    }
+
+    /// Shows a line on the card. An empty line removes it.
+    async fn show_progress(&self, line: &str) -> Result<()> {
+        self.hold.write(|| self.runner.ledger.progress(self.hold.fence(), line, Timestamp::now())).await
     }
 
     /// Ends the run if the external compliance service refuses its plan now.

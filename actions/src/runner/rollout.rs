@@ -274,7 +274,7 @@ mod tests {
             (found.outdated.len(), found.unavailable, names(found.blocking()))
         };
         let (a, b, lost) = (pod("a", "old", true), pod("b", "old", true), pod("c", "old", false));
-        // The pods tolerate the taint of a node that is down only with the second status.
+        // In the second status, the pods tolerate the taint of the node that is down.
         for status in [
             json!({"desiredNumberScheduled": 2, "numberMisscheduled": 1}),
             json!({"desiredNumberScheduled": 3, "numberMisscheduled": 0}),

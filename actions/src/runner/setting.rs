@@ -86,7 +86,7 @@ impl Attempt<'_> {
                     Box::pin(self.outside(Phase::Undo, index, &known)).await?
                 }
                 Setting::Old => {
-                    let why = format!("the service had the values of \"{what}\" already");
+                    let why = format!("the service already has the values that \"{what}\" would set");
                     return Ok(Undone::Needless(why));
                 }
                 Setting::Changed => {
@@ -168,7 +168,7 @@ impl Attempt<'_> {
             let asks = Asks::Overwrite { why: redact(&why) };
             self.ask_about_failure(index, asks, asked_at, until).await?;
         }
-        Ok(format!("{why}, and nobody decided about it"))
+        Ok(format!("{why}, and nobody decided in time whether to undo the change"))
     }
 }
 

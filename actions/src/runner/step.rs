@@ -3,7 +3,7 @@
 
 use super::effect::ChangeEvidence;
 use super::messages::EXPIRED;
-use crate::cluster::{Bounds, Cluster, ClusterError};
+use crate::cluster::{Cluster, ClusterError, ExecLimits};
 use crate::live;
 use crate::runner::attempt::{Attempt, StepResult, is_transient, pace};
 use crate::runner::effect;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Limits for a command in a container or on a host. Compressing a large file takes time.
-pub(super) const EXEC: Bounds = Bounds { takes: Duration::from_secs(300), prints: 64 << 10 };
+pub(super) const EXEC: ExecLimits = ExecLimits { takes: Duration::from_secs(300), prints: 64 << 10 };
 
 /// The label of the signature in [`StepOutcome::unscaled`].
 pub(super) const UNSCALED: &str = "spec without replicas";
@@ -98,7 +98,7 @@ impl Attempt<'_> {
         let began = Instant::now();
         let give_up = began + self.patience();
         let mut pace = pace();
-        // Retry quickly if a controller often changes the object, because the gaps are short.
+        // Retry quickly after a conflict, to get in between a busy controller's writes.
         let mut busy = Pace::new(Duration::from_millis(5), Duration::from_millis(250));
         let (taken, seen) = loop {
             let step = match self.ready(course.step, read).await {
@@ -173,7 +173,8 @@ impl Attempt<'_> {
         Ok(taken)
     }
 
-    /// Interprets an object that was read back. `Ok` means that the change must be sent.
+    /// Checks whether an object that was read back contains the change.
+    /// `Ok` means that the change must be sent.
     fn reading(&self, course: &StepContext<'_>, step: &Step, seen: Option<&Value>) -> Result<(), StepResult> {
         match effect::classify(step, &course.intent, seen, course.intended_at, Timestamp::now()) {
             // The pod does not show whether the command ran.

@@ -25,7 +25,7 @@ impl Attempt<'_> {
     /// Executes the cleanup before a run ends.
     /// If the cleanup fails, the run has failed, and its message says why.
     pub async fn settle(&mut self, ended: Ended) -> Result<Ended> {
-        // A successful run needs no cleanup, and `undo` has already done it.
+        // A successful run needs no cleanup, and an undo has already run the cleanup.
         if matches!(ended, Ended::Succeeded | Ended::SucceededExcept(_)) || self.is_undoing {
             return Ok(ended);
         }

@@ -2,7 +2,7 @@
 
 use super::attempt::recorded_why;
 use super::condition;
-use super::condition::{Holding, LastWrites, Verified};
+use super::condition::{Holding, LastWrites, VerifyOutcome};
 use super::step::UNSCALED;
 use crate::gitops;
 use crate::objects::WORKLOADS;
@@ -36,7 +36,7 @@ pub(super) enum Undone {
     Needless(String),
     Refused(String),
     Unknown(String),
-    /// People must decide about it, for this reason.
+    /// People must decide whether to undo the change, for this reason.
     Undecided(String),
 }
 
@@ -47,9 +47,9 @@ impl Attempt<'_> {
     pub async fn undo(&mut self, because: String) -> Result<Exit> {
         let plan = self.plan();
         let (mut done, mut needless, mut refused) = (Vec::new(), Vec::new(), Vec::new());
-        // A cancellation that has caused this undo must not end its check.
+        // If a cancellation caused this undo, it must not also stop the verification of the undo.
         let may_cancel = self.hold.cancelled().is_none();
-        // At the planned end of a temporary change, an undo without work is also a success.
+        // At the planned end of a temporary change, having nothing to undo is also a success.
         let on_time = because == messages::TIME_IS_OVER;
         if !on_time {
             refused.extend(Box::pin(self.clean_up()).await?);
@@ -95,10 +95,10 @@ impl Attempt<'_> {
         }
         let until = Timestamp::now() + SignedDuration::from_secs(i64::from(plan.verify.within_s));
         let rollout = match self.watch(&rollouts(&done), until, may_cancel).await? {
-            Verified::Fails(trouble) => Some(trouble),
-            Verified::Reverted(tool) => Some(format!("{tool} has overwritten it")),
-            Verified::Cancelled(by) => Some(format!("{by} stopped the check of the rollout")),
-            Verified::Holds => None,
+            VerifyOutcome::Fails(trouble) => Some(trouble),
+            VerifyOutcome::Reverted(tool) => Some(format!("{tool} has overwritten the undo")),
+            VerifyOutcome::Cancelled(by) => Some(format!("{by} stopped the check of the rollout")),
+            VerifyOutcome::Holds => None,
         };
         Ok(Exit::Ended(match rollout {
             None if on_time => Ended::Succeeded,
@@ -133,7 +133,7 @@ impl Attempt<'_> {
                         Now::Unchanged(seen) => {
                             self.begin_undo(because, begun).await?;
                             match self.first_try(Phase::Undo, index, step, Some(&seen)).await? {
-                                // Somebody changed the object just now. Look again.
+                                // Somebody changed the object just now, so read it again.
                                 StepResult::Moved(_) => {
                                     self.hold.pause(pace.next()).await?;
                                     continue;

@@ -1,9 +1,9 @@
 //! Verifies that the change helped. Checks the conditions until they hold, fail, or time is up.
 
-use super::condition::{Holding, Verified, object_of};
+use super::condition::{Holding, VerifyOutcome, object_of};
 use super::effect::generation;
 use super::pods::Sightings;
-use super::progress::Progress;
+use super::progress::RolloutProgress;
 use super::{condition, live, pods, progress};
 use crate::cluster::{Cluster, ClusterError};
 use crate::objects::{Selector, pods_of};
@@ -24,14 +24,14 @@ const PODS_EVERY: Duration = Duration::from_secs(2);
 const WARNINGS_EVERY: Duration = Duration::from_secs(10);
 /// Minimum time between two updates of the progress text.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
-/// How long traces contain the calls of a verification, which can take a day.
+/// Only this first part of a verification is traced, because verification can take a day.
 const TRACED: Duration = Duration::from_secs(60);
 
 impl Attempt<'_> {
     /// Checks the plan's conditions within the plan's time.
     /// Another worker continues with the same time limit.
     #[tracing::instrument(level = "debug", skip_all)]
-    pub async fn verify(&self) -> Result<Verified> {
+    pub async fn verify(&self) -> Result<VerifyOutcome> {
         let now = Timestamp::now();
         let (ledger, fence) = (&self.runner.ledger, self.hold.fence());
         let until = now + self.verified_within();
@@ -40,14 +40,14 @@ impl Attempt<'_> {
     }
 
     /// Checks the conditions at least once, until they hold or fail, or `until` has passed.
-    /// Each progress of a rollout extends `until`, so only a stuck rollout fails.
+    /// Whenever a rollout makes progress, `until` is extended, so only a stuck rollout fails.
     /// `may_cancel` allows people to cancel the run.
     pub async fn watch(
         &self,
         conditions: &[Condition],
         mut until: Timestamp,
         may_cancel: bool,
-    ) -> Result<Verified> {
+    ) -> Result<VerifyOutcome> {
         let began = Instant::now();
         let mut pace = Pace::new(Duration::from_millis(100), Duration::from_secs(2));
         let mut watched = VerifyState::default();
@@ -56,12 +56,12 @@ impl Attempt<'_> {
         loop {
             self.hold.go_on()?;
             if may_cancel && let Some(by) = self.hold.cancelled() {
-                return Ok(Verified::Cancelled(by));
+                return Ok(VerifyOutcome::Cancelled(by));
             }
             let look = self.look(conditions, &mut watched, began.elapsed());
             let found = if began.elapsed() < TRACED { look.await } else { trace::unseen(look).await };
             if let Some(tool) = watched.reverted_by {
-                return Ok(Verified::Reverted(tool));
+                return Ok(VerifyOutcome::Reverted(tool));
             }
             let found = found.without_secrets();
             let now = Timestamp::now();
@@ -70,7 +70,7 @@ impl Attempt<'_> {
             }
             let left = now.duration_until(until);
             let (line, failed) = match (found, left.is_positive()) {
-                (Holding::Holds, _) => return Ok(Verified::Holds),
+                (Holding::Holds, _) => return Ok(VerifyOutcome::Holds),
                 (Holding::Fails(why), _) => (format!("verification failed: {why}"), true),
                 (Holding::Waiting(why), false) => (format!("verification failed, time is up: {why}"), true),
                 (Holding::Inconclusive(why), false) => {
@@ -83,7 +83,7 @@ impl Attempt<'_> {
                 ask_at = began.elapsed() + WARNINGS_EVERY;
             }
             if failed {
-                return Ok(Verified::Fails(match warnings.join("; ").trim_end_matches('.') {
+                return Ok(VerifyOutcome::Fails(match warnings.join("; ").trim_end_matches('.') {
                     "" => line,
                     warnings => format!("{line}. The cluster says: {warnings}"),
                 }));
@@ -187,7 +187,7 @@ impl Attempt<'_> {
 #[derive(Default)]
 struct VerifyState {
     sightings: Sightings,
-    progress: Progress,
+    progress: RolloutProgress,
     /// True after a rollout has made progress, until the deadline is extended.
     advanced: bool,
     /// The tool that has overwritten the change.

@@ -1,7 +1,7 @@
 //! Executes long steps that change no single object: they wait, drain nodes, or ask people.
 //! After a crash, another worker can continue them.
 
-use super::condition::{Holding, Verified};
+use super::condition::{Holding, VerifyOutcome};
 use super::live;
 use super::question::ApprovalStep;
 use crate::objects::redact;
@@ -10,11 +10,11 @@ use crate::runner::effect::StepOutcome;
 use crate::runner::hold::{Pace, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Condition, Phase, RunWait, Step, Watch};
+use ledger::{Condition, Phase, PolledConditions, RunWait, Step};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Extra time for a wait if the cluster or a metric does not respond at its end.
+/// Grace period if the cluster or Prometheus does not respond at the deadline of a wait.
 const GRACE: SignedDuration = SignedDuration::from_secs(30);
 
 impl Attempt<'_> {
@@ -68,10 +68,10 @@ impl Attempt<'_> {
     ) -> Result<StepResult> {
         if !conditions.iter().all(|condition| matches!(condition, Condition::Live { .. })) {
             return Ok(match self.watch(conditions, until, true).await? {
-                Verified::Holds => StepResult::Done,
-                Verified::Fails(why) => StepResult::Failed(why),
-                Verified::Reverted(tool) => StepResult::Failed(messages::reverted(tool)),
-                Verified::Cancelled(by) => StepResult::Cancelled(by),
+                VerifyOutcome::Holds => StepResult::Done,
+                VerifyOutcome::Fails(why) => StepResult::Failed(why),
+                VerifyOutcome::Reverted(tool) => StepResult::Failed(messages::reverted(tool)),
+                VerifyOutcome::Cancelled(by) => StepResult::Cancelled(by),
             });
         }
         // Use the requester's permissions, so that they do not learn what only Petrel may read.
@@ -131,7 +131,7 @@ impl Attempt<'_> {
         let only_time = conditions
             .iter()
             .all(|condition| matches!(condition, Condition::Live { until: None, fails: None, .. }));
-        let watch = (masked == conditions && !only_time).then(|| Watch {
+        let watch = (masked == conditions && !only_time).then(|| PolledConditions {
             cluster: plan.target.cluster.clone(),
             person: person.clone(),
             conditions: masked.to_vec(),

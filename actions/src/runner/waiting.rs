@@ -47,7 +47,7 @@ impl Attempt<'_> {
                 Some(by) => by,
             }
         } else {
-            // The first steps of the run have waited or asked people, so it keeps its target.
+            // The run has already started with waits or approvals, so it keeps its target locked.
             self.pause(self.until_it_may_start(wait, now)).await?
         };
         Err(Exit::Ended(Ended::Cancelled(messages::cancelled_before(&by))))

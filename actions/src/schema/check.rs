@@ -1,8 +1,8 @@
 //! Finds fields and values in manifests that the cluster does not accept.
 
-use super::{FieldLookup, Known, Schema};
+use super::{FieldLookup, Schema, SchemasByVersion};
 use crate::objects::listed;
-use crate::yaml::{Field, Node};
+use crate::yaml::{YamlField, YamlNode};
 use serde::Serialize;
 
 /// Maximum number of problems that are returned.
@@ -13,26 +13,28 @@ const SIMILAR: f64 = 0.8;
 const LONGEST: usize = 200;
 
 #[derive(Debug, PartialEq, Serialize)]
-pub struct Problem {
+pub struct SchemaProblem {
     /// The line number, starting at 1.
     pub line: usize,
     pub text: String,
 }
 
 /// Returns the mistakes in a manifest file that its author can correct before applying it.
-/// Missing fields are no mistakes, because the live object can have them.
-pub fn check(file: &str, known: &Known) -> Vec<Problem> {
-    let documents = match Node::read(file) {
+/// Missing fields are not reported, because the live object may have them.
+pub fn check(file: &str, known: &SchemasByVersion) -> Vec<SchemaProblem> {
+    let documents = match YamlNode::read(file) {
         Ok(documents) => documents,
         Err(error) => {
             let text = format!("this is not valid YAML: {}", error.info());
-            return vec![Problem { line: error.marker().line(), text }];
+            return vec![SchemaProblem { line: error.marker().line(), text }];
         }
     };
     let mut check = ManifestChecker { file, problems: Vec::new() };
     for document in &documents {
         match document.get("items") {
-            Some(Node::List(items)) if document.text("kind").is_some_and(|kind| kind.ends_with("List")) => {
+            Some(YamlNode::List(items))
+                if document.text("kind").is_some_and(|kind| kind.ends_with("List")) =>
+            {
                 items.iter().for_each(|item| check.object(item, known));
             }
             _ => check.object(document, known),
@@ -43,20 +45,20 @@ pub fn check(file: &str, known: &Known) -> Vec<Problem> {
 
 struct ManifestChecker<'f> {
     file: &'f str,
-    problems: Vec<Problem>,
+    problems: Vec<SchemaProblem>,
 }
 
 impl ManifestChecker<'_> {
     fn add(&mut self, line: usize, text: String) {
-        self.problems.push(Problem { line, text });
+        self.problems.push(SchemaProblem { line, text });
     }
 
     fn is_full(&self) -> bool {
         self.problems.len() >= MOST
     }
 
-    fn object(&mut self, object: &Node, known: &Known) {
-        let (Node::Map(fields), Some(version), Some(kind)) =
+    fn object(&mut self, object: &YamlNode, known: &SchemasByVersion) {
+        let (YamlNode::Map(fields), Some(version), Some(kind)) =
             (object, object.text("apiVersion"), object.text("kind"))
         else {
             return;
@@ -79,8 +81,8 @@ impl ManifestChecker<'_> {
         }
     }
 
-    fn fields(&mut self, schema: Schema<'_>, fields: &[Field]) {
-        for Field { name, line, value, .. } in fields {
+    fn fields(&mut self, schema: Schema<'_>, fields: &[YamlField]) {
+        for YamlField { name, line, value, .. } in fields {
             if self.is_full() {
                 return;
             }
@@ -95,10 +97,10 @@ impl ManifestChecker<'_> {
         }
     }
 
-    fn value(&mut self, schema: Schema<'_>, name: &str, value: &Node, line: usize) {
+    fn value(&mut self, schema: Schema<'_>, name: &str, value: &YamlNode, line: usize) {
         let wrong = match (value, schema.kind()) {
-            (Node::Map(fields), "object" | "") => return self.fields(schema, fields),
-            (Node::List(items), "array" | "") => {
+            (YamlNode::Map(fields), "object" | "") => return self.fields(schema, fields),
+            (YamlNode::List(items), "array" | "") => {
                 for item in items {
                     if self.is_full() {
                         return;
@@ -107,8 +109,8 @@ impl ManifestChecker<'_> {
                 }
                 return;
             }
-            (Node::Other, _) => None,
-            (Node::Scalar { text, at }, kind) => {
+            (YamlNode::Other, _) => None,
+            (YamlNode::Scalar { text, at }, kind) => {
                 let is_quoted = self.file[at.clone()].starts_with(['"', '\'']);
                 misfit(kind, text, is_quoted).map(String::from).or_else(|| {
                     let values = schema.values();
@@ -144,7 +146,7 @@ fn misfit(kind: &str, text: &str, is_quoted: bool) -> Option<&'static str> {
 
 fn words(kind: &str) -> &'static str {
     match kind {
-        "string" => "a text; write it in quotes",
+        "string" => "a string; write it in quotes",
         "integer" => "a whole number",
         "number" => "a number",
         "boolean" => "true or false",
@@ -200,11 +202,11 @@ spec: {anything: 1}
         assert_eq!(
             found,
             [
-                "3: version must be a text; write it in quotes",
+                "3: version must be a string; write it in quotes",
                 "5: there is no field replica here; did you mean replicas?",
                 "6: replicas must be a whole number",
                 "7: paused must be true or false",
-                "12: args must be a text; write it in quotes",
+                "12: args must be a string; write it in quotes",
                 "13: imagePullPolicy must be Always, IfNotPresent or Never",
                 "16: there is no field ports here",
                 "19: apps/v1 has no kind Deploymnet; did you mean Deployment?",

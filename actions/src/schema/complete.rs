@@ -1,7 +1,7 @@
 //! Suggests fields and values at the cursor in a manifest.
 //! The unfinished file is rarely valid YAML, so this module only uses its indentation.
 
-use super::{FieldLookup, Known, Schema, scalar};
+use super::{FieldLookup, Schema, SchemasByVersion, scalar};
 use serde::Serialize;
 
 /// Maximum number of suggestions.
@@ -13,7 +13,7 @@ const DEEPEST: usize = 50;
 
 /// A suggestion for the cursor position.
 #[derive(Debug, PartialEq, Serialize)]
-pub struct Choice {
+pub struct FieldSuggestion {
     pub word: String,
     /// The text that replaces the unfinished word, such as `replicas: `.
     pub text: String,
@@ -22,12 +22,18 @@ pub struct Choice {
 
 /// Returns suggestions for the cursor between the texts `before` and `after`.
 /// `served` contains the API versions of the cluster.
-pub fn complete(before: &str, after: &str, known: &Known, served: &[String]) -> Vec<Choice> {
+pub fn complete(
+    before: &str,
+    after: &str,
+    known: &SchemasByVersion,
+    served: &[String],
+) -> Vec<FieldSuggestion> {
     let Some(cursor) = Cursor::find(before, after) else { return Vec::new() };
     let schemas = known.get(&cursor.api_version).and_then(Option::as_ref);
-    let choice = |word: &str, text: String, help: &str| Choice { word: word.into(), text, help: brief(help) };
+    let choice =
+        |word: &str, text: String, help: &str| FieldSuggestion { word: word.into(), text, help: brief(help) };
     let plain = |word: &str| choice(word, word.into(), "");
-    let mut choices: Vec<Choice> = match (cursor.value_of, schemas) {
+    let mut choices: Vec<FieldSuggestion> = match (cursor.value_of, schemas) {
         (Some("apiVersion"), _) if cursor.above.is_empty() => served.iter().map(|word| plain(word)).collect(),
         (Some("kind"), Some(schemas)) if cursor.above.is_empty() => {
             let kinds = schemas.kinds(&cursor.api_version);
@@ -108,7 +114,7 @@ impl<'t> Cursor<'t> {
         let after = after.split("\n---").next().unwrap_or_default();
         let (earlier, line) = before.rsplit_once('\n').unwrap_or(("", before));
         let mut lines: Vec<ManifestLine<'_>> = Vec::new();
-        // The column of a field with a text of several lines.
+        // Inside a multi-line string, the column of the field that contains it.
         let mut text_of = None;
         for text in earlier.lines().chain([line]) {
             let is_inside = |column: usize| text.len() - text.trim_start().len() > column || text.is_empty();

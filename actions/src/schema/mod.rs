@@ -4,8 +4,8 @@
 mod check;
 mod complete;
 
-pub use check::{Problem, check};
-pub use complete::{Choice, complete};
+pub use check::{SchemaProblem, check};
+pub use complete::{FieldSuggestion, complete};
 
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 const MOST_REFERENCES: usize = 5;
 
 /// The schemas of the API versions in a file. `None` if the cluster does not serve the version.
-pub type Known = BTreeMap<String, Option<Arc<Schemas>>>;
+pub type SchemasByVersion = BTreeMap<String, Option<Arc<Schemas>>>;
 
 /// The schemas of an API version such as `apps/v1`, by their names.
 #[derive(Debug)]
@@ -128,7 +128,7 @@ mod tests {
     use serde_json::json;
 
     /// Returns a part of the schemas that a real API server describes for `apps/v1`.
-    pub fn known() -> Known {
+    pub fn known() -> SchemasByVersion {
         let reference = |name: &str| json!({"$ref": format!("#/components/schemas/{name}")});
         let named = |kind: &str| json!([{"group": "apps", "version": "v1", "kind": kind}]);
         let mut document = json!({"components": {"schemas": {
@@ -165,7 +165,7 @@ mod tests {
                 "name": {"type": "string"},
             }},
         }}});
-        Known::from([
+        SchemasByVersion::from([
             ("apps/v1".into(), Some(Arc::new(Schemas::of(&mut document)))),
             ("apps/v2".into(), None),
         ])

@@ -1,4 +1,4 @@
-//! Finds the field that contains a line or a value, because its name can mean a secret.
+//! Finds the parent field of a line or value, because the parent's name can indicate a secret.
 //! Below `passwords`, for example, every value is a password.
 //!
 //! This module compares columns instead of parsing YAML or JSON.
@@ -14,7 +14,7 @@ static MANIFEST: LazyLock<Regex> =
     LazyLock::new(|| regex(r#"(?-u:\b)kind\\*["']?:[ \t]*\\*["']?Secret(?-u:\b)"#));
 
 /// Matches the name at the beginning of a line: `tokens:`, `"tokens":` or `tokens =`.
-/// `abc=` is no name, but can be a secret in base64.
+/// `abc=` does not count as a name, because it can be a secret in base64.
 static NAME: LazyLock<Regex> = LazyLock::new(|| {
     regex(r#"^(?:["']([A-Za-z0-9_.-]+)["'][ \t]*:|([A-Za-z0-9_.-]+)(?::|[ \t]+=)(?:[ \t\r\n]|$))"#)
 });
@@ -23,18 +23,22 @@ static NAME: LazyLock<Regex> = LazyLock::new(|| {
 const LONGEST: usize = 256;
 
 /// The fields that contain the current line, if their names mean a secret.
-pub struct Fields<'t> {
+pub struct SecretFields<'t> {
     /// The column and the name of each field. The innermost is the last.
     open: Vec<(usize, &'t str)>,
-    /// The column and the value of the last `name:`, which can be the name of a variable.
+    /// The column and the value of the last `name:` field, which may name an environment variable.
     variable: (usize, &'t str),
-    /// `kind` if the text contains the manifest of a Secret.
+    /// `Some("kind")` if the text contains the manifest of a Secret, otherwise `None`.
     manifest: Option<&'static str>,
 }
 
-impl<'t> Fields<'t> {
-    pub fn of(text: &str) -> Fields<'t> {
-        Fields { open: Vec::new(), variable: (0, ""), manifest: MANIFEST.is_match(text).then_some("kind") }
+impl<'t> SecretFields<'t> {
+    pub fn of(text: &str) -> SecretFields<'t> {
+        SecretFields {
+            open: Vec::new(),
+            variable: (0, ""),
+            manifest: MANIFEST.is_match(text).then_some("kind"),
+        }
     }
 
     /// Reads the next line. Returns the name of the field that contains the line.

@@ -163,8 +163,8 @@ static MARKS: LazyLock<Regex> =
 const LINE: usize = 64;
 
 /// Finds the content of private keys.
-/// If the last line of a key is missing, the key extends to the end of the text.
-/// If the first line is missing, it starts with the first line that can belong to it.
+/// If the `END` line is missing, the key extends to the end of the text.
+/// If the `BEGIN` line is missing, the key starts at the first line that looks like key data.
 pub fn private_keys(text: &str, found: &mut Vec<Range<usize>>) {
     let mut from = 0;
     for mark in MARKS.find_iter(text) {

@@ -1,9 +1,9 @@
 //! Finds and hides secrets (G12).
 //! Everything that Petrel shows, logs or records passes through this module.
 //! [`hide`] is for text from clusters and programs, and [`hide_typed`] for typed lines.
-//! `catalogue::mask` is for objects.
+//! `objects::mask` is for objects.
 //!
-//! This module cannot find secrets that have neither a telling name nor a known format.
+//! This module finds a secret only by its name or by a known format.
 
 mod code;
 mod fields;
@@ -17,7 +17,7 @@ pub use text::hide;
 pub use typed::hide_typed;
 
 pub(crate) use code::{is_program, may_run};
-pub(crate) use option::Command;
+pub(crate) use option::CommandParser;
 pub(crate) use text::{find, replace, secret_parts};
 
 /// The text that people see instead of a secret.

@@ -74,7 +74,7 @@ fn is_prose(value: &str) -> bool {
 /// `above` is the name of the field that contains the line.
 pub fn assigned(line: &str, above: Option<&str>, found: &mut Vec<Range<usize>>) {
     let mut from = 0;
-    // The name above the fields in each open brace: `passwords` in `{"passwords": {"ann": "abc"}}`.
+    // The parent field of each open brace: `passwords` in `{"passwords": {"ann": "abc"}}`.
     let mut names = vec![above];
     while let Some(next) = line[from..].find(['=', ':', '{', '}']) {
         let at = from + next;

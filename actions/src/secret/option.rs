@@ -20,17 +20,17 @@ const OPTIONS: [(&str, &str); 9] = [
 
 /// Parses a command word by word.
 #[derive(Default)]
-pub struct Command {
+pub struct CommandParser {
     program: Option<(&'static str, &'static str)>,
     /// True if the last word was the option, so the next word is the password.
     is_next: bool,
 }
 
-impl Command {
+impl CommandParser {
     /// Parses the next word. Returns the position in the word where a password begins.
     pub fn password_in(&mut self, word: &str) -> Option<usize> {
         if matches!(word, "|" | "||" | "&&" | ";") {
-            *self = Command::default();
+            *self = CommandParser::default();
         }
         let follows = std::mem::take(&mut self.is_next);
         let name = word.rsplit('/').next().unwrap_or_default();
@@ -57,7 +57,7 @@ fn is_variable(value: &str) -> bool {
 
 /// Finds passwords in one line. Its words can be quoted, as in a list.
 pub fn passwords(line: &str, found: &mut Vec<Range<usize>>) {
-    let (mut command, mut start) = (Command::default(), 0);
+    let (mut command, mut start) = (CommandParser::default(), 0);
     for (end, c) in line.char_indices().chain([(line.len(), ' ')]) {
         if !c.is_whitespace() && !matches!(c, '"' | '\'') {
             continue;

@@ -1,7 +1,7 @@
 //! Finds secrets in text from clusters and programs, such as log lines and configuration files.
 //! The run time is linear in the length of the text, even for malicious input.
 
-use super::fields::{Fields, column};
+use super::fields::{SecretFields, column};
 use super::{HIDDEN, code, form, is_no_secret, named, option};
 use std::ops::Range;
 
@@ -61,7 +61,7 @@ pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
 fn in_lines(text: &str, end: &str, mut offset: usize, found: &mut Vec<Range<usize>>) {
     // The column of a field such as `password: |`, whose value is in the next lines.
     let mut block = None;
-    let mut fields = Fields::of(text);
+    let mut fields = SecretFields::of(text);
     for line in text.split(end) {
         let column = column(line);
         let is_inside = |above| column > above || line.trim().is_empty();

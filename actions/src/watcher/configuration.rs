@@ -40,7 +40,7 @@ const NOTES: [&str; 11] = [
     "volume.kubernetes.io/selected-node",
 ];
 const AUTOSCALER: &str = "kube-controller-manager";
-/// How many characters of its hash and of the key's id a hidden value shows.
+/// Number of characters of the hash, and of the key id, that are shown for a hidden value.
 /// These characters show that a secret changed, but are too few to check a guess without the key.
 const HASH: usize = 8;
 const KEY: usize = 2;

@@ -1,6 +1,8 @@
 //! Finds problems in objects and warnings. Does no I/O.
 
-use super::problem::{ObjectKey, ObjectKind, Problem, ProblemKey, ProblemKind, Sighting, controller_name};
+use super::problem::{
+    ObjectKey, ObjectKind, ObjectProblem, ProblemKey, ProblemKind, Sighting, controller_name,
+};
 use crate::objects::{controller, event_time, redact};
 use crate::owner;
 use crate::owner::PodPlacement;
@@ -124,7 +126,7 @@ pub(super) fn in_warning(warning: &Value, now: Timestamp) -> Option<Sighting> {
     let message = clean(text(warning, "/message"));
     let delay = if kind == ProblemKind::Evicted { SignedDuration::ZERO } else { RETRIES };
     Some(Sighting {
-        problem: Problem { key, since: warned_at, message, home: PodPlacement { workload, node } },
+        problem: ObjectProblem { key, since: warned_at, message, home: PodPlacement { workload, node } },
         report_at: now.saturating_add(delay).unwrap_or(Timestamp::MAX),
         expires_at: Some(warned_at.saturating_add(kind.expiry()).unwrap_or(Timestamp::MAX)),
     })
@@ -153,7 +155,7 @@ pub(super) fn recoveries(pod: &Value, now: Timestamp) -> Vec<Recovery> {
     found
 }
 
-fn problem(object: &Value, kind: ProblemKind, part: &str, message: &str, since: Timestamp) -> Problem {
+fn problem(object: &Value, kind: ProblemKind, part: &str, message: &str, since: Timestamp) -> ObjectProblem {
     let name = text(object, "/metadata/name");
     let home = match kind.is_of_node() {
         true => PodPlacement { workload: None, node: Some(name.to_string()) },
@@ -165,7 +167,7 @@ fn problem(object: &Value, kind: ProblemKind, part: &str, message: &str, since: 
         object: name.to_string(),
         part: part.to_string(),
     };
-    Problem { key, since, message: clean(message), home }
+    ObjectProblem { key, since, message: clean(message), home }
 }
 
 /// Hides the secrets in a message and limits its length.

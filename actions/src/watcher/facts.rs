@@ -48,7 +48,7 @@ fn owner_of(kind: &str, object: &Value) -> Option<String> {
         let owner = controller(object)?;
         Some((owner["kind"].as_str()?.into(), owner["name"].as_str()?.into()))
     })?;
-    // The name of a CronJob's Job ends with the minute of its schedule.
+    // The name of a CronJob's Job ends with its scheduled time, in minutes since 1970.
     let scheduled = name.rsplit_once('-').filter(|(_, minute)| {
         kind == "Job" && minute.len() == 8 && minute.bytes().all(|byte| byte.is_ascii_digit())
     });

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 /// Minimum time between two updates of a repeated event in the database.
 const PAUSE: SignedDuration = SignedDuration::from_secs(60);
-/// Maximum number of events to remember. Storing a forgotten event again changes nothing.
+/// Maximum number of events to remember. A forgotten event may be stored twice, which is harmless.
 const MOST: usize = 500_000;
 
 /// Collects events until they are stored.

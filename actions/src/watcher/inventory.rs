@@ -55,7 +55,7 @@ impl Inventory {
         self.unlisted.entry(kind.into()).or_default().extend(stored);
     }
 
-    /// Ends a list. Objects that it did not contain have been deleted.
+    /// Finishes a full listing. Objects that were not listed count as deleted.
     pub fn end_list(&mut self, kind: &'static str) {
         self.complete.insert(kind);
         self.gone.extend(self.unlisted.remove(kind).unwrap_or_default().into_keys());

@@ -17,7 +17,7 @@ pub use configuration::configuration;
 pub use detect::CONTROLLERS;
 pub use facts::CONTACTS;
 pub use feed::Feed;
-pub use problem::{Problem, ProblemKey, ProblemKind};
+pub use problem::{ObjectProblem, ProblemKey, ProblemKind};
 pub use tracker::ProblemChange;
 
 use crate::{cluster::*, objects::controller, owner};
@@ -66,21 +66,21 @@ const PAGE_OF_CONFIG_MAPS: u32 = 50;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WatchedKind {
-    Objects(&'static Kind),
+    Objects(&'static BuiltInKind),
     Events,
 }
 
-type Message = (WatchedKind, watcher::Result<watcher::Event<DynamicObject>>);
+type WatchMessage = (WatchedKind, watcher::Result<watcher::Event<DynamicObject>>);
 
 /// Returns the Kubernetes permissions that watching needs.
 pub fn rights() -> Vec<Right> {
     let owners = [REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS, JOBS];
-    let objects = kinds().map(|kind| Resource(kind.group(), kind.plural)).chain([EVENTS]);
+    let objects = kinds().map(|kind| RbacResource(kind.group(), kind.plural)).chain([EVENTS]);
     let watch = objects.flat_map(|resource| may([Verb::List, Verb::Watch], [resource]));
     watch.chain(may([Verb::Get], owners)).collect()
 }
 
-fn kinds() -> impl Iterator<Item = &'static Kind> {
+fn kinds() -> impl Iterator<Item = &'static BuiltInKind> {
     KINDS.into_iter().filter_map(by_word)
 }
 
@@ -110,8 +110,8 @@ pub struct WatchUpdate {
 pub struct Watcher {
     cluster: String,
     /// Changes of all objects except pods.
-    messages: BoxStream<'static, Message>,
-    pods: BoxStream<'static, Message>,
+    messages: BoxStream<'static, WatchMessage>,
+    pods: BoxStream<'static, WatchMessage>,
     /// True if the existing events have been read, or cannot be read.
     /// The watcher reads pods only after that, because pods show which warnings are outdated.
     has_events: bool,
@@ -132,12 +132,12 @@ impl Watcher {
     /// `digests` comes from [`ledger::Ledger::known_digests`].
     pub async fn start(
         cluster: &Cluster,
-        reported: Vec<Problem>,
+        reported: Vec<ObjectProblem>,
         digests: Vec<(String, Uuid, i64)>,
         keys: Keys,
     ) -> Result<Watcher, ClusterError> {
         let client = cluster.watcher().await?;
-        let watch = |kind: &Kind, watched: WatchedKind| {
+        let watch = |kind: &BuiltInKind, watched: WatchedKind| {
             let version = kind.api_version.rsplit('/').next().unwrap_or_default();
             let name = GroupVersionKind::gvk(kind.group(), version, kind.kind);
             let resource = ApiResource::from_gvk_with_plural(&name, kind.plural);
@@ -195,12 +195,13 @@ impl Watcher {
     /// The cluster does not serve them, or Petrel may not watch them.
     /// Returns `None` until all other kinds have been listed.
     pub fn missing(&self) -> Option<Vec<String>> {
-        let is_known =
-            |kind: &Kind| self.inventory.complete.contains(kind.kind) || self.refused.contains(kind.plural);
+        let is_known = |kind: &BuiltInKind| {
+            self.inventory.complete.contains(kind.kind) || self.refused.contains(kind.plural)
+        };
         kinds().all(is_known).then(|| self.refused.iter().map(|plural| plural.to_string()).collect())
     }
 
-    fn handle(&mut self, (watched, message): Message, now: Timestamp) -> Vec<ProblemChange> {
+    fn handle(&mut self, (watched, message): WatchMessage, now: Timestamp) -> Vec<ProblemChange> {
         let what = match watched {
             WatchedKind::Objects(kind) => kind.plural,
             WatchedKind::Events => "events",
@@ -238,7 +239,7 @@ impl Watcher {
 
     fn handle_object(
         &mut self,
-        kind: &'static Kind,
+        kind: &'static BuiltInKind,
         event: watcher::Event<DynamicObject>,
         now: Timestamp,
     ) -> Vec<ProblemChange> {
@@ -303,7 +304,7 @@ impl Watcher {
 }
 
 /// Adds the Deployment to a problem of a ReplicaSet that cannot create its pods.
-pub async fn find_workload(cluster: &Cluster, problem: &mut Problem) {
+pub async fn find_workload(cluster: &Cluster, problem: &mut ObjectProblem) {
     let key = &problem.key;
     if problem.home.workload.is_some() || !key.kind.is_of_controller() {
         return;

@@ -118,7 +118,7 @@ impl ProblemKey {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Problem {
+pub struct ObjectProblem {
     pub key: ProblemKey,
     pub since: Timestamp,
     /// The text from Kubernetes.
@@ -153,7 +153,7 @@ pub(super) fn controller_name(kind: &str, name: &str) -> String {
 /// A problem that an object or a warning shows now.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Sighting {
-    pub problem: Problem,
+    pub problem: ObjectProblem,
     /// When to report the problem, if it still exists then.
     pub report_at: Timestamp,
     /// When the problem ends, unless the cluster reports it again.
@@ -162,7 +162,7 @@ pub(super) struct Sighting {
 }
 
 impl Sighting {
-    /// Returns when the warning was written.
+    /// Returns the time of the warning.
     /// Returns `None` for problems that an object's status shows.
     pub fn warned_at(&self) -> Option<Timestamp> {
         let kind = self.problem.key.kind;

@@ -1,6 +1,6 @@
 //! Tracks when the problems of one cluster begin and end. Does no I/O.
 
-use super::problem::{ObjectKey, ObjectKind, Problem, ProblemKey, ProblemKind, Sighting};
+use super::problem::{ObjectKey, ObjectKind, ObjectProblem, ProblemKey, ProblemKind, Sighting};
 use jiff::{SignedDuration, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,17 +12,17 @@ const MAX_AGE: SignedDuration = SignedDuration::from_mins(2);
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum ProblemChange {
-    Began(Problem),
-    Ended(Problem),
+    Began(ObjectProblem),
+    Ended(ObjectProblem),
 }
 
 #[derive(Debug)]
 struct OpenProblem {
-    problem: Problem,
+    problem: ObjectProblem,
     /// When to report the problem. `None` if it has been reported.
     report_at: Option<Timestamp>,
     expires_at: Option<Timestamp>,
-    /// The time of the last warning, for problems that only warnings show.
+    /// The time of the last warning, for problems that are known only from warnings.
     warned_at: Option<Timestamp>,
 }
 
@@ -38,10 +38,10 @@ pub(super) struct Tracker {
 
 impl Tracker {
     /// Creates a tracker that continues with the problems that an earlier watcher reported.
-    pub fn resume(reported: impl IntoIterator<Item = Problem>, now: Timestamp) -> Tracker {
+    pub fn resume(reported: impl IntoIterator<Item = ObjectProblem>, now: Timestamp) -> Tracker {
         let mut tracker = Tracker::default();
         for problem in reported {
-            // A problem that only warnings show ends, unless a new warning arrives.
+            // A problem that is known only from warnings expires unless a new warning arrives.
             let needs_warning = problem.key.kind.is_only_in_warnings();
             let expires_at = needs_warning.then(|| expiry(&problem, now));
             let warned_at = needs_warning.then_some(problem.since);
@@ -56,8 +56,8 @@ impl Tracker {
         self.count += usize::from(replaced.is_none());
     }
 
-    /// Updates the problems of an object, which has only these problems now.
-    /// Problems that only warnings show stay as they are.
+    /// Replaces the problems of an object with the given ones.
+    /// Keeps problems that are known only from warnings.
     pub fn see_object(
         &mut self,
         object: &ObjectKey,
@@ -132,7 +132,7 @@ impl Tracker {
         self.listed.insert(kind, BTreeSet::new());
     }
 
-    /// Ends a list. Objects that it did not contain have been deleted.
+    /// Finishes a full listing. Objects that were not listed count as deleted.
     pub fn end_list(&mut self, kind: ObjectKind) -> Vec<ProblemChange> {
         let listed = self.listed.remove(&kind).unwrap_or_default();
         self.close(|object, _| object.kind == kind && !listed.contains(object))
@@ -170,7 +170,7 @@ impl Tracker {
 }
 
 /// Returns when a problem expires, unless the cluster reports it again.
-fn expiry(problem: &Problem, now: Timestamp) -> Timestamp {
+fn expiry(problem: &ObjectProblem, now: Timestamp) -> Timestamp {
     now.saturating_add(problem.key.kind.expiry()).unwrap_or(Timestamp::MAX)
 }
 
@@ -190,7 +190,7 @@ mod tests {
     fn sighting(kind: ProblemKind, name: &str, report_at: i64, expires_at: Option<i64>) -> Sighting {
         let key = ProblemKey { kind, namespace: "shop".into(), object: name.into(), part: "app".into() };
         let home = PodPlacement { workload: None, node: None };
-        let problem = Problem { key, since: at(0), message: String::new(), home };
+        let problem = ObjectProblem { key, since: at(0), message: String::new(), home };
         Sighting { problem, report_at: at(report_at), expires_at: expires_at.map(at) }
     }
 
@@ -251,7 +251,7 @@ mod tests {
     #[test]
     fn a_new_list_ends_the_problems_of_objects_that_it_lacks() {
         let node = sighting(ProblemKind::NodeNotReady, "n1", 0, None).problem;
-        let node = Problem { key: ProblemKey { namespace: String::new(), ..node.key }, ..node };
+        let node = ObjectProblem { key: ProblemKey { namespace: String::new(), ..node.key }, ..node };
         let pods = ["a", "b"].map(|name| crash_loop(name).remove(0).problem);
         let mut tracker = Tracker::resume(pods.into_iter().chain([node]), at(0));
         tracker.begin_list(ObjectKind::Pod);
@@ -275,7 +275,7 @@ mod tests {
         assert_eq!(tracker.see_problem(failed_mount(200), at(301)), None, "an older warning arrives late");
         assert!(tracker.tick(at(899)).is_empty());
         assert_eq!(names(tracker.tick(at(900))), ["-a"]);
-        // The next watcher waits equally long.
+        // After a restart of the watcher, the problem expires after the same delay.
         let mut tracker = Tracker::resume([failed_mount(0).problem], at(1000));
         assert!(tracker.see_object(&pod("a"), Vec::new(), at(1001)).is_empty());
         assert!(tracker.tick(at(1599)).is_empty());
@@ -302,7 +302,8 @@ mod tests {
         assert_eq!(names(tracker.recover(&controller, &kinds, at(101))), ["-a"]);
         assert_eq!(tracker.count, 0);
         // The next watcher first reads the warnings, even old ones, and then the pods.
-        let reported = Problem { since: at(100), ..warning(ProblemKind::FailedCreate, "a", 100).problem };
+        let reported =
+            ObjectProblem { since: at(100), ..warning(ProblemKind::FailedCreate, "a", 100).problem };
         for (repeated_at, recovers) in [(None, true), (Some(500), false)] {
             let mut tracker = Tracker::resume([reported.clone()], at(1000));
             if let Some(second) = repeated_at {

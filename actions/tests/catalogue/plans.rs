@@ -129,7 +129,7 @@ async fn run_job_unless_running_notices_a_job_that_somebody_started_manually() {
     let refused = environment.plan("run-job cj/nightly-report --unless-running").await.unwrap_err();
     assert_eq!(refused.to_string(), "nothing to do: CronJob nightly-report is already running: by-hand");
     let notes = environment.plan("run-job cj/nightly-report").await.unwrap().blast.notes;
-    assert!(notes.iter().any(|note| note.starts_with("it is already running (by-hand)")), "{notes:?}");
+    assert!(notes.iter().any(|note| note.starts_with("the job is already running (by-hand)")), "{notes:?}");
 }
 
 #[tokio::test]

@@ -30,7 +30,7 @@ async fn an_impossible_plan_is_refused_with_the_reason_and_an_alternative() {
         ("rollback deploy/checkout --to 9", "Deployment checkout: there is no revision 9; there are 1"),
         (
             "set-image deploy/checkout app=registry.example/checkout:1.41",
-            "nothing to do: Deployment checkout runs these images",
+            "nothing to do: Deployment checkout already runs these images",
         ),
         (
             "set-image deploy/checkout web=nginx:1",
@@ -46,7 +46,7 @@ async fn an_impossible_plan_is_refused_with_the_reason_and_an_alternative() {
         ),
         (
             "set-resources deploy/checkout --container app --requests cpu=0.1",
-            "nothing to do: container app of Deployment checkout has these resources",
+            "nothing to do: container app of Deployment checkout already has these resources",
         ),
         ("restart deploy/chekout", "Deployment shop/chekout does not exist"),
     ] {
@@ -76,7 +76,7 @@ async fn a_paused_deployment_is_neither_restarted_nor_rolled_back() {
 async fn a_workload_that_updates_on_delete_is_not_restarted() {
     let environment = Environment::shop().await;
     environment.set("StatefulSet", "db", "/spec/updateStrategy", json!({"type": "OnDelete"}));
-    assert!(refusal(&environment, "restart sts/db").await.contains("delete them one by one with delete-pod"));
+    assert!(refusal(&environment, "restart sts/db").await.contains("use delete-pod on each"));
     let plan = environment.plan("set-image sts/db db=registry.example/db:17").await.unwrap();
     assert_eq!(plan.blast.pods, 0);
     assert!(plan.blast.notes.iter().any(|note| note.contains("OnDelete")), "{:?}", plan.blast.notes);

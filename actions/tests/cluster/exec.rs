@@ -1,11 +1,11 @@
 //! Tests commands in containers of a practice cluster.
 
 use crate::environment::Environment;
-use actions::cluster::{Bounds, Cluster, ClusterError, Executed};
+use actions::cluster::{Cluster, ClusterError, ExecLimits, Executed};
 use ledger::ObjectRef;
 use std::time::Duration;
 
-const BOUNDS: Bounds = Bounds { takes: Duration::from_secs(5), prints: 4 << 10 };
+const BOUNDS: ExecLimits = ExecLimits { takes: Duration::from_secs(5), prints: 4 << 10 };
 
 fn pod(name: &str) -> ObjectRef {
     ObjectRef::new("v1", "Pod", Some("shop"), name)

@@ -1,7 +1,7 @@
 //! Starts a practice cluster with example workloads. Tests reach it through a kubeconfig.
 
 use actions::catalogue::{self, PlanContext, PlanError};
-use actions::cluster::{Bounds, Cluster, ClusterConfig, Clusters, Right, install_tls};
+use actions::cluster::{Cluster, ClusterConfig, Clusters, ExecLimits, Right, install_tls};
 use actions::query::{self, Answer, QueryContext, QueryError};
 use actions::rights::NeededRights;
 use ledger::{Person, Plan, RequestId, Step, Target};
@@ -114,7 +114,7 @@ impl Environment {
                     self.cluster.delete(object, *grace_period_seconds, false).await.unwrap()
                 }
                 Step::Exec { object, container, command } => {
-                    let bounds = Bounds { takes: Duration::from_secs(20), prints: 1 << 20 };
+                    let bounds = ExecLimits { takes: Duration::from_secs(20), prints: 1 << 20 };
                     let done = self.cluster.exec(object, Some(container), command, bounds).await.unwrap();
                     drop(done.output().unwrap())
                 }

@@ -4,7 +4,7 @@ mod pod;
 
 use crate::{environment::config, runner::environment::eventually};
 use actions::{
-    cluster::{Bounds, Cluster, Clusters, Executed},
+    cluster::{Cluster, Clusters, ExecLimits, Executed},
     host::{HostConfig, run},
     outside::CallError,
 };
@@ -16,7 +16,7 @@ use std::{
 };
 use tempfile::TempDir;
 
-const BOUNDS: Bounds = Bounds { takes: Duration::from_secs(20), prints: 64 << 10 };
+const BOUNDS: ExecLimits = ExecLimits { takes: Duration::from_secs(20), prints: 64 << 10 };
 
 /// An SSH server on the loopback interface that accepts the current user.
 pub struct Machine {
@@ -106,7 +106,7 @@ impl Machine {
         host: HostConfig,
         node: &str,
         command: &[&str],
-        bounds: Bounds,
+        bounds: ExecLimits,
     ) -> Result<Executed, CallError> {
         let command: Vec<String> = command.iter().map(ToString::to_string).collect();
         run(&cluster(host), node, &command, bounds, None).await
@@ -140,7 +140,7 @@ async fn an_unknown_or_changed_key_of_the_machine_is_refused_with_what_to_do() {
     let Some(machine) = Machine::start().await else { return };
     let why = async || machine.run(&["printf", "x"]).await.unwrap_err();
     machine.know("other.pub");
-    assert!(matches!(why().await, CallError::Failed(why) if why.contains("has another key")));
+    assert!(matches!(why().await, CallError::Failed(why) if why.contains("differs from the key")));
     machine.know("host_rsa.pub");
     assert!(matches!(why().await, CallError::Failed(why) if why.contains("ssh-keyscan -p")));
     machine.know("");
@@ -173,7 +173,7 @@ async fn a_key_that_the_machine_does_not_accept_is_named() {
 async fn time_and_output_have_limits() {
     let Some(machine) = Machine::start().await else { return };
     let host = machine.config("*", &["sleep", "yes"]);
-    let short = Bounds { takes: Duration::from_secs(1), prints: 64 << 10 };
+    let short = ExecLimits { takes: Duration::from_secs(1), prints: 64 << 10 };
     let late = machine.run_as(host.clone(), "node-1", &["sleep", "60"], short).await.unwrap_err();
     assert_eq!(late, CallError::Lost("node-1: the command was still running after 1 s".into()));
     let long = machine.run_as(host, "node-1", &["yes"], BOUNDS).await.unwrap_err();

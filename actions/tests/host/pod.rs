@@ -88,7 +88,7 @@ async fn the_pod_is_deleted_if_nobody_waits_for_the_answer_to_its_creation() {
     let has =
         |verb: &str| practice.audit().iter().any(|call| call.resource == "jobs.batch" && call.verb == verb);
     let mut run = Box::pin(exit_3(&cluster, "node-1"));
-    // Polls the call until the Job exists, but not when its answer arrives.
+    // Stop polling as soon as the Job exists, so that the call never sees the response.
     std::future::poll_fn(|context| match has("create") {
         true => Poll::Ready(()),
         false => run.as_mut().poll(context).map(|ended| panic!("{ended:?}")),
@@ -103,7 +103,7 @@ async fn people_read_why_a_pod_cannot_start() {
     let (practice, cluster) = start("missing:1").await;
     let why = async |node: &str| exit_3(&cluster, node).await.unwrap_err().to_string();
     assert_eq!(why("node-9").await, "node-9: Node node-9 does not exist");
-    assert!(why("node-1").await.contains("its pod cannot start: Back-off pulling image \"missing:1\""));
+    assert!(why("node-1").await.contains("pod cannot start: Back-off pulling image \"missing:1\""));
     practice.apply(json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "none", "namespace": NAMESPACE},
         "spec": {"hard": {"pods": "0"}}}));
     let refused = why("node-1").await;

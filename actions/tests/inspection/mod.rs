@@ -1,13 +1,13 @@
 //! Tests inspections of a practice cluster.
 
 use crate::environment::{Environment, with_rights};
-use actions::inspection::{CHECKS, Outcome, inspect, rights};
+use actions::inspection::{CHECKS, CheckOutcome, inspect, rights};
 use jiff::Timestamp;
 use serde_json::json;
 use std::time::{Duration, Instant};
 
 /// Returns the problems that a check found, as names of the finding and the object.
-fn problems(outcomes: &[Outcome], check: &str) -> Vec<String> {
+fn problems(outcomes: &[CheckOutcome], check: &str) -> Vec<String> {
     let outcome = outcomes.iter().find(|one| one.check == check).unwrap();
     let found = outcome.found.as_ref().unwrap_or_else(|why| panic!("{check}: {why}"));
     found.iter().map(|one| format!("{} {}", one.advice.name, one.name)).collect()

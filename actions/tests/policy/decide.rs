@@ -121,7 +121,7 @@ fn freezes_and_conditions_on_the_time_apply_to_the_planned_start() {
     let warning = frozen.frozen_start(&policy).unwrap();
     assert!(warning.contains("the freeze \"noon\" covers the planned start"), "{warning}");
     let late = frozen.starts("2026-11-19T12:50:00Z").frozen_start(&policy).unwrap();
-    assert!(warning.starts_with("nothing will run") && late.starts_with("this starts late"), "{late}");
+    assert!(warning.starts_with("nothing will run") && late.contains("will start late"), "{late}");
 }
 
 #[test]

@@ -191,7 +191,7 @@ fn conditions_on_a_plan_are_refused_for_queries_and_incidents() {
         let text = format!(
             "[[rule]]\nname = \"r\"\naction = \"query\"\ndecide = \"refuse\"\nwhen = '''{condition}'''"
         );
-        assert!(refused(&text).contains("only changes have"), "{condition}");
+        assert!(refused(&text).contains("only in rules for changes"), "{condition}");
     }
 }
 

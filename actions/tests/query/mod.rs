@@ -320,7 +320,7 @@ async fn get_works_for_every_kind_that_the_cluster_serves() {
     let bindings = environment.ask("get rolebindings", Some("shop")).await.unwrap();
     assert_eq!(rows(&bindings, &["NAME", "ROLE"]), ["deployers Role/deploy"]);
     let error = environment.ask("get clusterroles", Some("shop")).await.unwrap_err().to_string();
-    assert_eq!(error, "clusterroles are in no namespace; use -A");
+    assert_eq!(error, "clusterroles do not belong to a namespace; use -A");
 }
 
 #[tokio::test]

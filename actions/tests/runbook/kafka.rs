@@ -1,7 +1,7 @@
 use super::{plan, refused, write::*};
 use crate::environment::Environment;
 use actions::runbook::{Runbook, Statement};
-use ledger::Operation::*;
+use ledger::FormulaOperation::*;
 use serde_json::{Value, json};
 
 /// Returns the runbook `kafka-scale-out` of `docs/RUNBOOKS.md`, without its query.

@@ -2,7 +2,9 @@ use super::{plan, refused, write::*};
 use crate::environment::Environment;
 use actions::catalogue;
 use actions::runbook::{Precondition, Runbook, Statement};
-use ledger::{Formula, LiveValues, Operation::*, PatchKind, Step, UndoWhen, filled, private::test_keys};
+use ledger::{
+    Formula, FormulaOperation::*, LiveValues, PatchKind, Step, UndoWhen, filled, private::test_keys,
+};
 use serde_json::json;
 
 fn words(steps: &[Step]) -> Vec<String> {

@@ -1,7 +1,7 @@
 //! Functions to write runbooks in Rust.
 
 use actions::runbook::{Accepts, Declared, Precondition, Runbook, Statement};
-use ledger::{Formula, Operation, Risk};
+use ledger::{Formula, FormulaOperation, Risk};
 use serde_json::Value;
 
 pub fn value(value: impl Into<Value>) -> Formula {
@@ -32,7 +32,7 @@ pub fn call(name: &str, arguments: impl Into<Vec<Formula>>) -> Formula {
     Formula::Call(name.into(), arguments.into())
 }
 
-pub fn op(left: Formula, operation: Operation, right: Formula) -> Formula {
+pub fn op(left: Formula, operation: FormulaOperation, right: Formula) -> Formula {
     Formula::Operation(Box::new(left), operation, Box::new(right))
 }
 

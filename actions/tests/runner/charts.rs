@@ -10,7 +10,7 @@ use ledger::{Ask, Related, RequestState, Target, private::tables_with, testing};
 use serde_json::{Value, json};
 
 const SECRET: &str = "sw0rdfish";
-/// A chart that copies a secret value to places without a telling name.
+/// A chart that copies a secret value to fields whose names do not suggest a secret.
 const COPIES: &str = r#"
 apiVersion: apps/v1
 kind: Deployment
@@ -186,6 +186,22 @@ async fn people_are_asked_again_if_an_upgrade_would_overwrite_newer_changes() {
     let request = helm.env.view(id).await.request;
     assert_eq!(request.revision, 2);
     assert!(request.plan.diff.contains("-  replicas: 9"), "{}", request.plan.diff);
+}
+
+#[tokio::test]
+async fn people_see_that_an_upgrade_changes_the_order_of_containers() {
+    let Some(helm) = Helm::new("charts_order").await else { return };
+    let with = |first: &str, second: &str| {
+        let containers = format!("[{{name: {first}, image: a}}, {{name: {second}, image: a}}]");
+        WORKLOAD.replace("spec: {containers:", &format!("spec: {{initContainers: {containers}, containers:"))
+    };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", &with("check", "fetch")).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let chart = helm.upload("1.1.0", &with("fetch", "check")).await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart}")).await;
+    let diff = helm.env.view(id).await.request.plan.diff.clone();
+    assert!(diff.contains("@@ Deployment web @@") && diff.contains("name: fetch"), "{diff}");
 }
 
 #[tokio::test]

@@ -108,7 +108,7 @@ async fn pods_leave_a_node_one_at_a_time_if_their_budget_says_so() {
     let blast = env.view(id).await.request.plan.blast;
     assert_eq!(blast.budgets, ["respected"], "their names can be in namespaces that a reader may not see");
     let facts = blast.facts;
-    let next = format!("`uncordon node/{node}` lets pods in again");
+    let next = format!("`uncordon node/{node}` allows new pods again");
     assert!(facts.contains(&("Afterwards".to_string(), next)), "{facts:?}");
     let object = ObjectRef::new("v1", "Node", None, node);
     let found: Value = env.admin().get(&object).await.expect("the node");

@@ -2,7 +2,7 @@
 
 use crate::environment::{all_rights, config, with_rights};
 use actions::catalogue::{self, PlanContext, PlanError};
-use actions::cluster::{Cluster, ClusterConfig, Clusters, NODES, Resource, Verb, install_tls, may};
+use actions::cluster::{Cluster, ClusterConfig, Clusters, NODES, RbacResource, Verb, install_tls, may};
 use actions::gate::Gate;
 use actions::policy::{Policy, PolicyHandle};
 use actions::runner::{Runner, RunnerConfig};
@@ -137,7 +137,7 @@ impl Environment {
         let kubeconfig = folder.path().join("kubeconfig");
         // The generated roles do not allow faults of nodes, which only practice clusters have.
         // The generated roles do not allow changes of a `[[cluster.pool]]` either.
-        let pool = Resource("eks.services.k8s.aws", "nodegroups");
+        let pool = RbacResource("eks.services.k8s.aws", "nodegroups");
         let more = [may([Verb::Patch], [NODES]), may([Verb::Get, Verb::Patch], [pool])];
         let text = with_rights(&practice, &[all_rights(), more.concat()].concat());
         std::fs::write(&kubeconfig, text).expect("a kubeconfig");

@@ -20,7 +20,7 @@ async fn an_answer_that_is_lost_is_read_back_and_the_change_is_not_repeated() {
     env.deployment("checkout", 2).await;
     env.practice.apply(cron_job());
     let delete = format!("delete-pod pod/{}", env.pod("checkout").await);
-    // With two lost answers, one of them is the answer to the dry run before the first step.
+    // Some commands must lose two responses, because a dry run comes before the first step.
     for (line, lost) in [(delete.as_str(), 2), ("scale deploy/checkout 4", 1), ("run-job cj/nightly", 2)] {
         let before = env.effects().len();
         let id = env.ask(line).await;
@@ -64,7 +64,10 @@ async fn a_run_waits_for_a_cluster_that_is_back_in_time() {
     let id = env.ask("scale deploy/checkout 4").await;
     env.practice.faults().refuse(true);
     let _runner = env.runner("w1").await;
-    env.until(id, &[RequestState::Running]).await;
+    eventually("the card to say why nothing happens", || async {
+        env.view(id).await.run?.progress.filter(|line| line.contains("Trying again"))
+    })
+    .await;
     env.practice.faults().refuse(false);
     env.ends(id, RequestState::Succeeded).await;
 }

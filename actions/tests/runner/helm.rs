@@ -38,8 +38,8 @@ async fn after_a_run_helm_upgrades_without_a_conflict_and_owns_its_fields() {
         let managers = found["metadata"]["managedFields"].to_string();
         assert!(managers.contains("helm") && !managers.contains("petrel\""), "{line}: {managers}");
     }
-    // Helm owns the fields again that Petrel changed.
-    // So it removes a field that the next chart leaves out.
+    // Helm again owns the fields that Petrel changed.
+    // So Helm removes a field that the next chart leaves out.
     let mut next = chart("shop/app:2");
     next["metadata"]["labels"] = json!({"app": "checkout"});
     let upgraded = upgrade(&env, &next).await.expect("an upgrade without a conflict");

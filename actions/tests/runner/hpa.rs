@@ -2,7 +2,7 @@
 
 use super::environment::{Environment, NAMESPACE, deployment};
 use crate::metric::standin::StandIn;
-use actions::catalogue::{PlanError, Watch};
+use actions::catalogue::{AppliedProposal, PlanError};
 use forecast::capacity::watch::Bounds;
 use ledger::{Plan, RequestState};
 use serde_json::{Value, json};
@@ -18,8 +18,8 @@ fn cores(at: i64, noise: f64) -> f64 {
     (3.0 + 2.0 * ((at % 86_400) as f64 / 86_400.0 * TAU).sin()) * (1.0 + noise * wobble)
 }
 
-/// Starts a Prometheus stand-in.
-/// The stand-in returns the CPU use of [`cores`], requests that need 2m each, and twelve replicas.
+/// Starts a Prometheus stand-in. The stand-in returns the CPU use of [`cores`], HTTP requests that
+/// need 2m of CPU each, and twelve replicas.
 pub async fn prometheus(noise: f64) -> StandIn {
     multiplied(noise, |_| 1.0).await
 }
@@ -135,7 +135,7 @@ async fn a_proposal_changes_the_autoscaler_once_and_can_be_undone() {
     // The load of the practice workload peaks at 83 % of its requests.
     let bounds = Bounds { cpu: 0.9, ..Bounds::default() };
     let hour = request.updated_at + jiff::SignedDuration::from_hours(1);
-    let watch = Watch::begin(&env.cluster(), &request).await.unwrap().expect("a forecast");
+    let watch = AppliedProposal::begin(&env.cluster(), &request).await.unwrap().expect("a forecast");
     let seen = watch.look(&env.cluster(), &bounds, hour).await.unwrap().expect("as proposed");
     assert_eq!(seen.record.outside(&bounds), None, "{seen:?}");
     assert!(seen.record.watched.as_secs() > 3000 && seen.record.error.unwrap() < 0.1, "{seen:?}");
@@ -202,7 +202,7 @@ async fn an_autoscaler_can_also_scale_by_the_forecast() {
     let labels = json!({"workload": "checkout", "kind": "Deployment", "metric": "qps"});
     let metric = &after["metrics"][1]["external"];
     assert_eq!(metric["metric"], json!({"name": "predicted_qps", "selector": {"matchLabels": labels}}));
-    // Each request needs 2m. An idle pod needs 25m of the 500m that it requests.
+    // Each HTTP request needs 2m of CPU. An idle pod uses 25m of its 500m CPU request.
     let target = after["metrics"][0]["resource"]["target"]["averageUtilization"].as_f64().expect("a target");
     let carries = metric["target"]["averageValue"].as_str().expect("a value").trim_end_matches('m');
     let (carries, expected) =
@@ -253,7 +253,7 @@ async fn autoscalers_of_other_tools_and_missing_metrics_are_reported() {
     let at = "2026-11-21T12:00:00Z";
     let refused = plan(&env, "hpa propose deploy/checkout", at).await.unwrap_err().to_string();
     assert!(
-        refused.contains("HPA checkout-hpa stays as it is: it does not scale by the utilisation of cpu"),
+        refused.contains("HPA checkout-hpa: the HPA does not scale by the utilisation of cpu"),
         "{refused}"
     );
     let unmeasured = Environment::new("runner_hpa_unmeasured").await;

@@ -4,7 +4,7 @@ use super::environment::{Environment, NAMESPACE, eventually};
 use crate::runbook::write::{at, runbook, set, step, value};
 use actions::{catalogue::load_runbooks, gate::Submitted, runbook::Statement};
 use jiff::Timestamp;
-use ledger::{Condition, Formula, ObjectRef, Operation, Read, Related, RequestState, Step};
+use ledger::{Condition, Formula, FormulaOperation, ObjectRef, Read, Related, RequestState, Step};
 use serde_json::{Value, json};
 
 const RBAC: &str = "rbac.authorization.k8s.io/v1";
@@ -59,7 +59,7 @@ async fn a_wait_reads_only_what_the_requester_may_read() {
         "metadata": {"name": "prices", "namespace": NAMESPACE}}));
     let exists = Formula::Operation(
         Box::new(Formula::Read(Read::Object(secret))),
-        Operation::NotEqual,
+        FormulaOperation::NotEqual,
         Box::new(Formula::Value(Value::Null)),
     );
     let wait = Step::Wait {

@@ -13,13 +13,14 @@ use crate::{
 };
 use actions::{
     catalogue::load_runbooks,
-    cluster::{Resource, Verb, may},
+    cluster::{RbacResource, Verb, may},
     endpoint::EndpointConfig,
     runbook::{Runbook, Statement},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use ledger::{
-    Asks, Flow, Formula, Operation::*, RequestId, RequestState, RunChoice, Step, StepState, placeholder,
+    Asks, Flow, Formula, FormulaOperation::*, RequestId, RequestState, RunChoice, Step, StepState,
+    placeholder,
 };
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -69,7 +70,7 @@ async fn a_password_from_a_secret_is_sent_and_shown_nowhere() {
         json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "es-user", "namespace": NAMESPACE},
         "data": {"elastic": BASE64_STANDARD.encode("swordfish")}}),
     );
-    let rights = [all_rights(), may([Verb::Get], [Resource("", "secrets")])].concat();
+    let rights = [all_rights(), may([Verb::Get], [RbacResource("", "secrets")])].concat();
     let access = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&access, with_rights(&env.practice, &rights)).unwrap();
     let env = env.configured(|config| {

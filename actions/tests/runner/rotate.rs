@@ -94,10 +94,7 @@ async fn no_command_runs_in_a_folder_that_the_configuration_does_not_allow() {
     env.practice.on_exec(|exec| panic!("{:?}", exec.command));
     for files in ["/var/lib/db/*.log", "/var/logs/*.log", "/var/log.old/*.log"] {
         let refused = env.refused(&format!("rotate-logs deploy/checkout {files}")).await;
-        assert!(
-            refused.contains("in no folder whose logs may be rotated in cluster prod (/var/log)"),
-            "{refused}"
-        );
+        assert!(refused.contains("outside the allowed log folders in cluster prod (/var/log)"), "{refused}");
         assert!(refused.contains("add it to log_folders"), "{refused}");
     }
     for wrong in ["var/log", "/", "/var/../etc", "/var/log/"] {
@@ -170,7 +167,7 @@ async fn a_kill_during_the_command_loses_no_line_and_rotates_once() {
     drop(dying);
     let _runner = env.runner("w2").await;
     let (state, note) = env.end(id).await;
-    // Send the answer only now, because the first runner could have received it before.
+    // Send the response only now, so that the first runner cannot receive it.
     drop(go);
     assert_eq!(state, RequestState::Succeeded, "{note}");
     assert_eq!(*begun.lock().expect("the count"), 2, "the second worker ran the script again");

@@ -3,7 +3,7 @@
 use super::environment::{Environment, NAMESPACE, deployment};
 use crate::{environment::with_rights, runbook::write::*};
 use actions::{catalogue::load_runbooks, runbook::Runbook};
-use ledger::{Operation::*, RequestState};
+use ledger::{FormulaOperation::*, RequestState};
 use serde_json::{Value, json};
 
 /// Creates an environment with exactly the permissions that the runbook declares.

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tracing::{Event, Level, Metadata, Subscriber, field, span};
 
-/// Every planted secret contains this text. Without a digit, it would look like a program.
+/// Every planted secret contains this text. The digit keeps it from looking like a program name.
 const SECRET: &str = "sw0rdfish";
 
 /// A freeze that refuses bob's requests only after planning, because it depends on the plan.

@@ -3,9 +3,9 @@
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    APPROVAL_LASTS_S, Asks, Condition, Counted, Decided, EntryFilter, Flow, Formula, Item, ObjectRef,
-    Operation, PatchKind, Phase, Plan, Read, Refusal, Request, RequestId, RequestState, RequestView, Run,
-    RunChoice, RunQuestion, RunWait, Shown, Step, StepState, UndoWhen, Watch, placeholder,
+    APPROVAL_LASTS_S, Asks, Condition, Counted, Decided, EntryFilter, Flow, Formula, FormulaOperation, Item,
+    ObjectRef, PatchKind, Phase, Plan, PolledConditions, Read, Refusal, Request, RequestId, RequestState,
+    RequestView, Run, RunChoice, RunQuestion, RunWait, Shown, Step, StepState, UndoWhen, placeholder,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub fn approve(groups: &[&str], show: impl Into<Value>) -> Step {
 
 fn has(name: &str, wanted: i64) -> Option<Formula> {
     let wanted = Box::new(Formula::Value(wanted.into()));
-    Some(Formula::Operation(Box::new(replicas(name)), Operation::Equal, wanted))
+    Some(Formula::Operation(Box::new(replicas(name)), FormulaOperation::Equal, wanted))
 }
 
 /// Creates a cluster with the Deployments `checkout`, `cart` and `stock`, with two replicas each.
@@ -200,7 +200,7 @@ async fn a_step_writes_values_that_are_read_when_it_runs() {
     let env = environment("steps_live").await;
     let more = Formula::Operation(
         Box::new(replicas("checkout")),
-        Operation::Plus,
+        FormulaOperation::Plus,
         Box::new(Formula::Value(1.into())),
     );
     let id = ask(&env, vec![scale("cart", placeholder(&more))], Flow::default()).await;
@@ -296,7 +296,7 @@ async fn runs_that_wait_for_a_silent_cluster_do_not_delay_others() {
     let now = Timestamp::now();
     let claim = env.ledger.claim_runs("w0", Duration::from_secs(9), 9, now).await.unwrap().remove(0);
     let conditions = vec![Condition::Live { until: has("cart", 3), fails: None, show: None }];
-    let watch = Watch { cluster: "silent".into(), person: claim.request.ask.person, conditions };
+    let watch = PolledConditions { cluster: "silent".into(), person: claim.request.ask.person, conditions };
     let until = RunWait::new("the cart has grown", now, now + SignedDuration::from_hours(1));
     let until = RunWait { watch: Some(watch), due_at: now, ..until };
     env.ledger.pause_run(&claim.fence, &until, now).await.unwrap();

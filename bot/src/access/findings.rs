@@ -1,11 +1,11 @@
-//! Selects the inspection findings that a person may read: those about objects that the policy, and
-//! in impersonated clusters the person's own rights, let them `describe`.
+//! Selects the inspection findings that a person may read. The policy must let them `describe` the
+//! object. In clusters with impersonation, their own Kubernetes rights must allow it too.
 
 use super::guard;
 use crate::app::App;
 use actions::policy::{Access, Who};
 use futures::{FutureExt, future::join_all};
-use heal::inspection::{Checked, StoredFinding, latest};
+use heal::inspection::{CheckResult, StoredFinding, latest};
 use jiff::Timestamp;
 use ledger::{Accepted, LedgerError, Target, event::Fingerprint};
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ impl App {
         who: &Who,
         cluster: &str,
         now: Timestamp,
-    ) -> Result<Vec<Checked>, LedgerError> {
+    ) -> Result<Vec<CheckResult>, LedgerError> {
         let results = latest(&self.healer, cluster).await?.into_values().collect();
         self.readable_findings(who, cluster, results, now).await
     }
@@ -42,16 +42,16 @@ impl App {
         &self,
         who: &Who,
         cluster: &str,
-        results: Vec<Checked>,
+        results: Vec<CheckResult>,
         now: Timestamp,
-    ) -> Result<Vec<Checked>, LedgerError> {
+    ) -> Result<Vec<CheckResult>, LedgerError> {
         if self.may_query(who, &guard::cluster(cluster), now).is_err() {
             return Ok(Vec::new());
         }
         let accepted = self.ledger.accepted_findings(cluster, now).await?;
         let accepted: BTreeMap<Fingerprint, Accepted> =
             accepted.into_iter().map(|one| (one.finding, one)).collect();
-        // Many findings are about objects of the same kind in the same namespace.
+        // Check each permission once: many findings share their kind and namespace.
         let all = results.iter().flat_map(|one| one.findings.iter().chain(&one.solved));
         let key = |found: &StoredFinding| (access(cluster, found), found.kind.clone());
         let groups: BTreeMap<(Access, String), &StoredFinding> =
@@ -62,7 +62,8 @@ impl App {
         });
         let may: BTreeMap<(Access, String), bool> = join_all(asked).await.into_iter().collect();
         let is_readable = |found: &StoredFinding| may.get(&key(found)) == Some(&true);
-        let mut results: Vec<Checked> = results.iter().cloned().map(|one| one.only(is_readable)).collect();
+        let mut results: Vec<CheckResult> =
+            results.iter().cloned().map(|one| one.only(is_readable)).collect();
         for found in results.iter_mut().flat_map(|one| &mut one.findings).flat_map(|group| &mut group.objects)
         {
             found.accepted = accepted.get(&found.id).cloned();

@@ -1,5 +1,5 @@
-//! The permissions that a person needs to read a card, a typed line or a picture. Each of them is
-//! stored with its guard, which [`crate::access`] checks against the policy for every reader.
+//! A guard lists the permissions that a person needs to read a card, a typed line or a picture.
+//! Petrel stores the guard with the item, and [`crate::access`] checks it for every reader.
 
 use actions::policy::{Access, CLUSTERS, Scope};
 use heal::incident::Group;
@@ -108,7 +108,7 @@ pub fn cluster(name: &str) -> Access {
     Access { query: CLUSTERS.into(), cluster: name.into(), scope: Scope::Cluster }
 }
 
-/// The permission to read an incident. Its log lines need a further one.
+/// The permission to read an incident. Its log lines need an extra permission.
 pub fn incident(group: &Group) -> Access {
     let scope = match group {
         Group::Node { .. } => Scope::Cluster,

@@ -16,8 +16,8 @@ use std::{collections::BTreeMap, time::Duration};
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Maximum number of objects to search for a person who may not see all of them.
 const SEARCHED: u32 = 10_000;
-/// An inventory counts as outdated if Petrel has not confirmed it for this time. Petrel normally
-/// confirms it every ten seconds.
+/// An inventory is outdated if Petrel has not confirmed it for this long. Petrel normally confirms
+/// it every ten seconds.
 const CURRENT: SignedDuration = SignedDuration::from_mins(1);
 
 /// The query that policy must allow before a person sees an object in lists.
@@ -106,9 +106,9 @@ impl App {
             let missing = one.missing.join(", ");
             let age = now.duration_since(one.at);
             match age > CURRENT {
-                true => Some(format!("{name} as of {} ago", draw::length(age.as_secs()))),
+                true => Some(format!("The data of {name} is {} old", draw::length(age.as_secs()))),
                 false if missing.is_empty() => None,
-                false => Some(format!("{name} without {missing}, which Petrel cannot watch there")),
+                false => Some(format!("Not shown: {missing}, which Petrel cannot watch in {name}")),
             }
         };
         Ok(clusters.iter().filter_map(note).collect())

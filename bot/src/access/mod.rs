@@ -106,7 +106,8 @@ impl App {
             })
         };
         match button {
-            // Without approvers, only a started run asks for approval, also its requester.
+            // Only a started run can ask for approval without naming approvers. Its requester may
+            // then answer too.
             "approve" | "deny" | "skip" => guard.approvers.is_empty() || !is_asker && may_vote(),
             "cancel" | "retry" | "undo" | "pull-request" => is_asker || may_vote(),
             "take" | "give-back" => may_act(IncidentAction::Take),
@@ -141,8 +142,7 @@ impl App {
     }
 
     /// Returns two lists: the clusters that `who` sees in lists and completions, and other clusters
-    /// in which they may read some objects. Petrel treats all further clusters as if they did not
-    /// exist.
+    /// in which they may read some objects. Petrel hides all remaining clusters from `who`.
     pub fn clusters_for(&self, who: &Who, now: Timestamp) -> (Vec<String>, Vec<String>) {
         let shown = |name: &String| self.may_query(who, &guard::cluster(name), now).is_ok();
         let (shown, mut others): (Vec<_>, Vec<_>) = self.clusters.names().into_iter().partition(shown);
@@ -151,8 +151,8 @@ impl App {
         (shown, others)
     }
 
-    /// Returns the health of the clusters that `who` sees in lists. Calls no other cluster, because
-    /// the duration of the calls would reveal that it exists.
+    /// Returns the health of the clusters that `who` sees in lists. Does not call hidden clusters,
+    /// because the response time would reveal that they exist.
     pub async fn health_for(&self, who: &Who, now: Timestamp) -> Vec<Health> {
         let (shown, _) = self.clusters_for(who, now);
         let shown: Vec<Cluster> = shown.iter().filter_map(|name| self.clusters.get(name).ok()).collect();

@@ -16,10 +16,10 @@ const MOST: u32 = 200;
 pub struct Needs {
     /// Requests that the person can approve or deny.
     pub approvals: Vec<Request>,
-    /// Started requests with another question that the person can answer, such as whether to retry
-    /// a failed step.
+    /// Started requests that need a decision other than an approval, such as whether to retry a
+    /// failed step.
     pub questions: Vec<Request>,
-    /// Incidents on which neither a rule nor a person is at work.
+    /// Incidents that neither a rule nor a person is handling.
     pub incidents: Vec<Incident>,
     /// The person's own requests that expire soon without an approval.
     pub expiring: Vec<Request>,

@@ -1,8 +1,8 @@
 //! The text that chat platforms store with a button and send back when somebody clicks it:
 //! `approve.` and 72 characters of base64url. Discord allows 100 characters (`custom_id`).
 //!
-//! A token is neither secret nor signed. A forged token is only a click on a button that does not
-//! exist, and the gate checks every click.
+//! A token is neither secret nor signed. Forging a token gains nothing, because the gate checks the
+//! permissions for every click.
 
 use crate::cards::card::{Button, Card};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -32,9 +32,7 @@ pub struct ButtonToken {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "this button is from another version of Petrel or damaged; open the request, or type `approve` or `deny` with its id"
-)]
+#[error("this button is outdated or damaged; open the request, or type `approve` or `deny` with its id")]
 pub struct InvalidButtonToken;
 
 impl ButtonToken {

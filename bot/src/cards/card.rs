@@ -116,8 +116,8 @@ pub struct Button {
     pub wants_reason: bool,
     /// The form asks the person to type this text, which is the name of a protected cluster.
     pub wants_typed: Option<String>,
-    /// The command that a click sends, as if the person had typed it. Without a command, a click
-    /// decides about [`Card::request`].
+    /// The command that a click sends, as if the person had typed it. If there is no command, a
+    /// click is a decision on [`Card::request`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line: Option<String>,
     /// The console page that a click opens.
@@ -221,7 +221,7 @@ impl Card {
         self.finished || self.link.is_some() && !has_body && !has_parts && !has_blocks
     }
 
-    /// Returns the number of leading fields that people need for their decision.
+    /// Returns how many of the card's first fields an approver needs for the decision.
     pub fn points(&self) -> usize {
         let is_point = |label: &str| POINTS.contains(&label) || PAST.contains(&label);
         self.fields.iter().take_while(|(label, _)| is_point(label)).count()
@@ -244,11 +244,11 @@ impl Card {
     }
 }
 
-/// Labels of the fields that decide whether somebody approves a request.
+/// Labels of the fields that approvers need for their decision.
 pub const POINTS: [&str; 8] =
     ["Impact", "Warning", "Starts", "Why", "Requested by", "Error budget", "On call now", "Can approve"];
-/// Labels of the fields with changes before and since an incident, and with fixes that helped in
-/// similar incidents.
+/// Labels of the fields that list changes before an incident, changes since its start, and fixes
+/// that helped in similar incidents.
 pub const PAST: [&str; 3] = ["Changed shortly before", "Changed since", "Helped before"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -258,8 +258,8 @@ pub enum Piece<'a> {
     Code(&'a str),
 }
 
-/// Splits a text at its backticks. Keeps single backticks without a partner on the same line, and
-/// sequences of several backticks, as ordinary text.
+/// Splits a text into plain text and code between backticks. An unmatched backtick on a line and a
+/// run of several backticks remain plain text.
 pub fn pieces(text: &str) -> Vec<Piece<'_>> {
     let mut found = Vec::new();
     let (mut start, mut from) = (0, 0);

@@ -23,7 +23,7 @@ pub struct Chart<'a> {
     pub forecast: &'a Forecast,
     /// The current capacity, in the unit of the series.
     pub capacity: Option<f64>,
-    /// Proposed capacities. Each has its start as the number of steps after the end of the history.
+    /// Proposed capacities. Each starts a given number of steps after the end of the history.
     pub proposal: &'a [(usize, f64)],
     pub zone: &'a TimeZone,
 }
@@ -272,7 +272,7 @@ pub(crate) fn short(value: f64) -> String {
 /// Adds the colours of the dark theme to an SVG, and larger labels for phones.
 /// The browser chooses between them.
 pub(crate) fn adaptive(svg: &str) -> Result<String, NotDrawn> {
-    let (head, drawing) = svg.split_once('>').ok_or_else(|| NotDrawn("an SVG without a head".into()))?;
+    let (head, drawing) = svg.split_once('>').ok_or_else(|| NotDrawn("the SVG has no opening tag".into()))?;
     let dark = format!("@media (prefers-color-scheme: dark) {{{}}}", dark_rules());
     Ok(format!("{head}><style>@media (max-width: 480px) {{text{{font-size:22px}}}}{dark}</style>{drawing}"))
 }

@@ -98,7 +98,7 @@ fn last_fix(helped: &Helped) -> Button {
 /// Puts the incident below the request that may heal it. After the request has ended, returns only
 /// the incident, whose card then shows the result.
 fn below(mut incident: Card, request: Card) -> Card {
-    // The stored state of an expired request changes a moment later.
+    // Use `finished`, because the stored state of an expired request can lag behind.
     if request.finished {
         return incident;
     }

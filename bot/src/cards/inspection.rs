@@ -4,7 +4,7 @@ use super::{Button, Card, Tone, draw};
 use crate::access::{Guard, findings::access, guard};
 use actions::catalogue::{Action, action};
 use actions::inspection::UNAPPROVED;
-use heal::inspection::{Checked, Findings, StoredFinding};
+use heal::inspection::{CheckResult, Findings, StoredFinding};
 use ledger::event::Fingerprint;
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -12,11 +12,11 @@ use std::{cmp::Reverse, collections::BTreeSet};
 const PROBLEMS: usize = 6;
 const OBJECTS: usize = 3;
 
-/// A problem with its objects, without objects for which somebody has accepted it.
+/// A problem and the affected objects, except objects whose finding somebody has accepted.
 type Open<'a> = (&'a Findings, Vec<&'a StoredFinding>);
 
 /// Returns the findings without accepted ones, most severe first.
-pub fn worst(results: &[Checked]) -> Vec<Open<'_>> {
+pub fn worst(results: &[CheckResult]) -> Vec<Open<'_>> {
     let groups = results.iter().flat_map(|one| &one.findings);
     let mut all: Vec<Open<'_>> = Vec::new();
     for group in groups {
@@ -30,22 +30,23 @@ pub fn worst(results: &[Checked]) -> Vec<Open<'_>> {
 }
 
 /// Counts the findings, such as `12 findings, 3 new, 5 solved`.
-pub fn summary(results: &[Checked]) -> String {
+pub fn summary(results: &[CheckResult]) -> String {
     let open: usize = worst(results).iter().map(|(_, open)| open.len()).sum();
-    let new = results.iter().flat_map(Checked::new_ones).filter(|one| one.accepted.is_none()).count();
+    let new = results.iter().flat_map(CheckResult::new_ones).filter(|one| one.accepted.is_none()).count();
     let solved: usize = results.iter().flat_map(|one| &one.solved).map(|group| group.objects.len()).sum();
     let findings = if open == 1 { "finding" } else { "findings" };
     format!("{open} {findings}, {new} new, {solved} solved")
 }
 
 /// A card with all findings.
-pub fn everything(cluster: &str, results: &[Checked]) -> Card {
+pub fn everything(cluster: &str, results: &[CheckResult]) -> Card {
     card(cluster, results, worst(results))
 }
 
-/// A card with new and solved findings. Returns `None` if there are neither.
-pub fn news(cluster: &str, results: &[Checked]) -> Option<Card> {
-    let new: BTreeSet<Fingerprint> = results.iter().flat_map(Checked::new_ones).map(|one| one.id).collect();
+/// A card with new and solved findings. Returns `None` if no finding is new or solved.
+pub fn news(cluster: &str, results: &[CheckResult]) -> Option<Card> {
+    let new: BTreeSet<Fingerprint> =
+        results.iter().flat_map(CheckResult::new_ones).map(|one| one.id).collect();
     let mut all = worst(results);
     all.iter_mut().for_each(|(_, open)| open.retain(|one| new.contains(&one.id)));
     all.retain(|(_, open)| !open.is_empty());
@@ -65,7 +66,7 @@ pub fn news(cluster: &str, results: &[Checked]) -> Option<Card> {
     Some(card)
 }
 
-fn card(cluster: &str, results: &[Checked], all: Vec<Open<'_>>) -> Card {
+fn card(cluster: &str, results: &[CheckResult], all: Vec<Open<'_>>) -> Card {
     let field = |(group, open): &Open<'_>| {
         let advice = &group.advice;
         let places = places(open, |one| Some(&one.detail));

@@ -37,11 +37,11 @@ pub async fn of_request(app: &App, request: &Request) -> Option<Picture> {
         }
         Ok(Ok(None)) => None,
         Ok(Err(error)) => {
-            tracing::warn!(%error, request.id = %request.id, "cannot read the metrics for a picture, so the card has none");
+            tracing::warn!(%error, request.id = %request.id, "cannot read metrics, so the card has no picture");
             None
         }
         Err(_) => {
-            tracing::warn!(request.id = %request.id, "the metrics for a picture took too long, so the card has none");
+            tracing::warn!(request.id = %request.id, "reading metrics timed out, so the card has no picture");
             None
         }
     }
@@ -103,21 +103,21 @@ async fn keep_drawn(
     let (svg, png) = match tokio::task::spawn_blocking(draw).await {
         Ok(Ok(both)) => both,
         Ok(Err(error)) => {
-            tracing::warn!(%error, "cannot draw a picture, so the card has none");
+            tracing::warn!(%error, "cannot draw a picture, so the card omits it");
             return None;
         }
         Err(error) => {
-            tracing::error!(%error, "drawing a picture panicked, so the card has none");
+            tracing::error!(%error, "drawing a picture panicked, so the card omits it");
             return None;
         }
     };
     match ledger
-        .keep_picture(&ledger::Picture { id, alt: alt.clone(), svg, png, guard: json!(guard) }, now)
+        .keep_picture(&ledger::StoredPicture { id, alt: alt.clone(), svg, png, guard: json!(guard) }, now)
         .await
     {
         Ok(()) => Some(Picture { id, alt }),
         Err(error) => {
-            tracing::warn!(%error, "cannot store a picture, so the card has none");
+            tracing::warn!(%error, "cannot store a picture, so the card omits it");
             None
         }
     }

@@ -8,7 +8,8 @@ use crate::cards::{draw, objective, picture};
 use jiff::Timestamp;
 use ledger::{RequestState, RequestView};
 
-/// Maximum number of possible approvers that a card names. Otherwise it names only their groups.
+/// Maximum number of possible approvers that a card names. If there are more, it names their
+/// groups.
 const MOST_NAMED: usize = 6;
 
 /// Returns the card of [`request`] with its picture, if there is one.

@@ -21,22 +21,22 @@ pub fn accepted((status, answer): (StatusCode, Value)) -> Result<Value> {
     Ok(answer)
 }
 
-pub struct Api {
+pub struct PetrelClient {
     http: reqwest::Client,
     base: String,
     token: String,
 }
 
-impl Api {
+impl PetrelClient {
     /// Creates a client. Uses the token in `PETREL_TOKEN`, or the one that `petrel login` has
     /// stored.
-    pub fn new(url: &str) -> Result<Api> {
+    pub fn new(url: &str) -> Result<PetrelClient> {
         let token = token(url).context(NO_TOKEN)?;
         let http = reqwest::Client::builder()
             .timeout(Duration::from_secs(60))
             .build()
             .context("cannot create an HTTP client")?;
-        Ok(Api { http, base: format!("{}/api/v1", url.trim_end_matches('/')), token })
+        Ok(PetrelClient { http, base: format!("{}/api/v1", url.trim_end_matches('/')), token })
     }
 
     pub async fn get(&self, path: &str) -> Result<(StatusCode, Value)> {
@@ -55,7 +55,7 @@ impl Api {
         let value = answer
             .json()
             .await
-            .with_context(|| format!("{status}: this is not an answer of Petrel; check --url"))?;
+            .with_context(|| format!("{status}: this response is not from Petrel; check --url"))?;
         Ok((status, value))
     }
 

@@ -1,7 +1,7 @@
 //! `petrel approve-gate` lets a pipeline wait for an approval. `petrel approval` verifies the
 //! proof.
 
-use super::api::{Api, accepted};
+use super::api::{PetrelClient, accepted};
 use super::{configured::Configured, output::print};
 use crate::{interfaces::api::proof, workers::checkpoint};
 use anyhow::{Context, Result, bail, ensure};
@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, path::PathBuf, process::ExitCode, time::Duration};
 
-/// What people approve. A proof is valid only for exactly this.
+/// The subject of an approval. A proof is valid only for exactly this subject.
 #[derive(Args)]
 struct ApprovalSubject {
     /// What people approve, such as "Deploy web 1.4"
@@ -56,7 +56,7 @@ pub struct GateArgs {
 
 #[derive(Subcommand)]
 pub enum ApprovalCommand {
-    /// Check a proof offline: that people have approved exactly this, and that it has not expired
+    /// Check offline that a proof matches the given options and has not expired
     Verify(VerifyProofArgs),
     /// Print the public key for `verify`
     Key(Configured),
@@ -80,7 +80,7 @@ impl GateArgs {
     /// Waits for the decision. If people approve, prints the proof and returns exit code 0,
     /// otherwise 1.
     pub async fn run(self) -> Result<ExitCode> {
-        let api = Api::new(&self.url)?;
+        let api = PetrelClient::new(&self.url)?;
         let body = self.body()?;
         let key = ledger::RequestId::new().to_string();
         let mut approval = accepted(api.post("/approvals", &key, &body).await?)?;
@@ -90,7 +90,7 @@ impl GateArgs {
         while approval["state"] == "waiting" {
             match api.get(&format!("/approvals/{id}?wait=50")).await {
                 Ok(answer) if !answer.0.is_server_error() => (approval, failures) = (accepted(answer)?, 0),
-                answer if failures == MOST_FAILURES => bail!("Petrel does not answer any more: {answer:?}"),
+                answer if failures == MOST_FAILURES => bail!("Petrel has stopped responding: {answer:?}"),
                 _ => {
                     failures += 1;
                     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -142,7 +142,7 @@ impl ApprovalCommand {
         let labels = claims.labels.iter().map(|(name, value)| format!(" --label {name}={value}"));
         ensure!(
             is_same,
-            "people approved something else: {:?} -c {} -n {}{}",
+            "the proof is for another approval: {:?} -c {} -n {}{}",
             claims.title,
             claims.cluster,
             claims.namespace,

@@ -1,6 +1,6 @@
 //! `petrel ask "<command>"`: sends a command through the API.
 
-use super::{api::Api, output::print};
+use super::{api::PetrelClient, output::print};
 use crate::cards::{Card, draw};
 use anyhow::{Context, Result};
 use clap::Args;
@@ -50,7 +50,7 @@ impl CallArgs {
     /// request counts as success. Exit code 1: the request did not succeed. Exit code 2: Petrel
     /// refused the command.
     pub async fn send(self, body: &Value) -> Result<ExitCode> {
-        let api = Api::new(&self.url)?;
+        let api = PetrelClient::new(&self.url)?;
         let key = self.key.clone().unwrap_or_else(|| ledger::RequestId::new().to_string());
         let (status, mut answer) = api.ask(&key, body).await?;
         if !status.is_success() {

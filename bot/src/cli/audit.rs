@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::Timestamp;
-use ledger::{Checkpoint, Fault, Verified};
+use ledger::{AuditResult, Checkpoint, Fault};
 use std::fs;
 use std::io::{BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -100,7 +100,7 @@ impl VerifyAuditArgs {
     }
 }
 
-fn report(found: &Verified, checkpoints: usize, keyed: bool) {
+fn report(found: &AuditResult, checkpoints: usize, keyed: bool) {
     println!("{} entries, sealed to position {}, head {}", found.entries, found.seq, found.head);
     match (checkpoints, keyed) {
         (0, _) => println!(

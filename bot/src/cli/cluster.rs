@@ -37,10 +37,10 @@ pub struct AddArgs {
     /// Give Petrel only read access
     #[arg(long)]
     read_only: bool,
-    /// Replace the roles of an existing account by the default ones, for example after an upgrade
+    /// Replace the roles of an existing account with the defaults, for example after an upgrade
     #[arg(long)]
     replace_roles: bool,
-    /// Make people's queries and requests in their own names, with their own rights in the cluster
+    /// Impersonate people, so that their own Kubernetes rights apply to their queries and requests
     #[arg(long, conflicts_with = "read_only")]
     impersonate: bool,
     /// Watch for crash loops, missing images and other problems; needs no other alert source
@@ -84,7 +84,7 @@ struct ConfigLocation {
 }
 
 fn label(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("write it as production=false")?;
+    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE, such as production=false")?;
     Ok((name.into(), value.into()))
 }
 
@@ -101,7 +101,7 @@ impl ClusterCommand {
 impl AddArgs {
     async fn run(self) -> Result<()> {
         let (name, home) = (&self.name, &self.home);
-        ensure!(is_name(name), "a cluster's name is lower-case letters, digits and dashes, at most 40");
+        ensure!(is_name(name), "a cluster's name must have 1 to 40 lower-case letters, digits and dashes");
         home.ensure_free(name).await?;
         let people = match self.impersonate {
             true => home.policy().await?.kubernetes_users(),
@@ -114,7 +114,7 @@ impl AddArgs {
             .with_context(|| format!("cannot create an account with context {}", self.context))?;
         println!("created the account petrel/petrel with context {}", self.context);
         if has_kept_roles {
-            println!("kept its existing roles; --replace-roles replaces them by the default ones");
+            println!("kept its existing roles; --replace-roles replaces them with the defaults");
         }
 
         let mut labels: BTreeMap<&str, &str> = BTreeMap::from([("production", "true")]);

@@ -1,9 +1,9 @@
 //! `petrel drill suite FILE`: runs drills one after the other through the API, and compares their
 //! reports with the expectations.
 
-use super::api::{Api, accepted};
+use super::api::{PetrelClient, accepted};
 use super::output::{explain, print};
-use crate::workers::drill::{DrillOutcome, Report, Seconds};
+use crate::workers::drill::{DrillOutcome, DrillReport, Seconds};
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use jiff::SignedDuration;
@@ -56,7 +56,7 @@ struct SuiteDrill {
 const POLL: Duration = Duration::from_secs(1);
 /// Extra waiting time for the approval, the verification, and removing the fault.
 const BESIDES: Duration = Duration::from_secs(30 * 60);
-/// Factor and seconds by which healing may be slower than the last time.
+/// How much slower than in the previous drill healing may be: a factor, plus seconds.
 const SLOWER: (f64, f64) = (2.0, 10.0);
 
 impl DrillCommand {
@@ -74,7 +74,7 @@ impl DrillCommand {
                 bail!("{}: there is no `within.{wrong}`; use {}", file.display(), known.join(", "));
             }
         }
-        let api = Api::new(&url)?;
+        let api = PetrelClient::new(&url)?;
         let mut failed = 0;
         for entry in &plan.drills {
             let name = format!("{} {}", entry.fault, entry.target);
@@ -96,7 +96,7 @@ impl DrillCommand {
     }
 }
 
-async fn run(api: &Api, plan: &SuiteFile, entry: &SuiteDrill) -> Result<Report> {
+async fn run(api: &PetrelClient, plan: &SuiteFile, entry: &SuiteDrill) -> Result<DrillReport> {
     let mut words = vec![
         "drill".to_string(),
         entry.fault.clone(),
@@ -118,7 +118,7 @@ async fn run(api: &Api, plan: &SuiteFile, entry: &SuiteDrill) -> Result<Report> 
     loop {
         let (status, report) = api.get(&format!("/drills/{id}")).await?;
         if status.is_success() {
-            let report: Report = serde_json::from_value(report).context("cannot read the report")?;
+            let report: DrillReport = serde_json::from_value(report).context("cannot read the report")?;
             if report.outcome != DrillOutcome::UnderWay {
                 return Ok(report);
             }
@@ -138,12 +138,12 @@ async fn run(api: &Api, plan: &SuiteFile, entry: &SuiteDrill) -> Result<Report> 
 }
 
 /// Lists the differences between a report and the expectations.
-fn wrong(report: &Report, within: &BTreeMap<String, SignedDuration>) -> Vec<String> {
+fn wrong(report: &DrillReport, within: &BTreeMap<String, SignedDuration>) -> Vec<String> {
     let mut wrong = Vec::new();
     for (name, took) in report.seconds.all() {
         let Some(most) = within.get(name).map(SignedDuration::as_secs_f64) else { continue };
         match took {
-            None => wrong.push(format!("it was not {name}")),
+            None => wrong.push(format!("the drill never reached the step '{name}'")),
             Some(took) if took > most => {
                 wrong.push(format!("{name} after {took:.1} s, not within {most:.0} s"))
             }
@@ -152,7 +152,7 @@ fn wrong(report: &Report, within: &BTreeMap<String, SignedDuration>) -> Vec<Stri
     }
     if let Some(before) = report.healed_before {
         match report.seconds.healed.filter(|_| report.outcome == DrillOutcome::Healed) {
-            None => wrong.push(format!("last time it was healed after {before:.1} s")),
+            None => wrong.push(format!("not healed; last time healing took {before:.1} s")),
             Some(took) if took > before * SLOWER.0 + SLOWER.1 => {
                 wrong.push(format!("healed after {took:.1} s; last time it took {before:.1} s"));
             }
@@ -169,8 +169,8 @@ fn wrong(report: &Report, within: &BTreeMap<String, SignedDuration>) -> Vec<Stri
 mod tests {
     use super::*;
 
-    fn report(outcome: DrillOutcome, healed: Option<f64>, healed_before: Option<f64>) -> Report {
-        Report {
+    fn report(outcome: DrillOutcome, healed: Option<f64>, healed_before: Option<f64>) -> DrillReport {
+        DrillReport {
             request: ledger::RequestId::new(),
             fault: "crash-loop".into(),
             target: "staging: shop/Deployment cart".into(),
@@ -197,14 +197,14 @@ mod tests {
             ["healed after 23.0 s; last time it took 6.0 s"]
         );
         let lost = report(DrillOutcome::GivenBack, None, Some(6.0));
-        assert_eq!(wrong(&lost, &within), ["last time it was healed after 6.0 s"]);
+        assert_eq!(wrong(&lost, &within), ["not healed; last time healing took 6.0 s"]);
         let strict = BTreeMap::from([
             ("detected".to_string(), SignedDuration::from_secs(3)),
             ("proposed".to_string(), SignedDuration::from_secs(9)),
         ]);
         assert_eq!(
             wrong(&healed(20.0, None), &strict),
-            ["detected after 4.0 s, not within 3 s", "it was not proposed"]
+            ["detected after 4.0 s, not within 3 s", "the drill never reached the step 'proposed'"]
         );
         assert!(!wrong(&report(DrillOutcome::CalledOff, None, None), &BTreeMap::new()).is_empty());
     }

@@ -3,7 +3,7 @@
 use super::configured::Configured;
 use crate::app::App;
 use crate::commands::explain::explain;
-use crate::commands::grammar::Context as Meant;
+use crate::commands::grammar::ParseContext as Meant;
 use crate::database;
 use actions::policy::PolicyHandle;
 use anyhow::{Context, Result};

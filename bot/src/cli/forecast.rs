@@ -35,7 +35,7 @@ pub struct ForecastArgs {
     /// Write the forecasts to this file instead of standard output
     #[arg(long)]
     out: Option<PathBuf>,
-    /// Explain the parts of each forecast, and how accurate such forecasts were
+    /// Explain the components of each forecast, and its accuracy on past data
     #[arg(long)]
     explain: bool,
     /// Draw the series and its forecast to an .svg or .png file; FILE must have only one series

@@ -4,9 +4,9 @@ use super::{heal_test, output::print, rules};
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use heal::event::Event;
-use heal::intake::{self, Context, Scope};
+use heal::intake::{self, AllowedClusters, IntakeContext};
 use heal::language::{format, parse};
-use heal::rules::{ConditionResult, Outcome, Past, RuleFacts, RuleFile, Rules};
+use heal::rules::{ConditionResult, Past, RuleFacts, RuleFile, Rules, Truth};
 use jiff::Timestamp;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -20,7 +20,7 @@ pub enum HealCommand {
     /// Test the rules of a file with an event, and explain step by step why they apply or not.
     /// Without an event, run the runbooks on a simulated cluster, with the test cases in
     /// NAME.test.yaml
-    Test(Test),
+    Test(TestArgs),
     /// Show what rules would have done about past incidents; exit code 2 if anything differs
     Replay(super::replay::Replay),
 }
@@ -42,7 +42,7 @@ pub struct Fmt {
 }
 
 #[derive(Args)]
-pub struct Test {
+pub struct TestArgs {
     /// The file with the rules or runbooks
     file: PathBuf,
     /// A file with the event: a webhook message of Alertmanager or Grafana, a structured
@@ -57,14 +57,14 @@ pub struct Test {
     replicas: Option<u32>,
     /// The answer to the first, second, ... `when` of a rule: yes, no or unknown [default: unknown]
     #[arg(long = "when", value_parser = outcome, requires = "event")]
-    when: Vec<Outcome>,
+    when: Vec<Truth>,
 }
 
-fn outcome(text: &str) -> Result<Outcome, String> {
+fn outcome(text: &str) -> Result<Truth, String> {
     match text {
-        "yes" => Ok(Outcome::Yes),
-        "no" => Ok(Outcome::No),
-        "unknown" => Ok(Outcome::Unknown),
+        "yes" => Ok(Truth::Yes),
+        "no" => Ok(Truth::No),
+        "unknown" => Ok(Truth::Unknown),
         _ => Err("write yes, no or unknown".into()),
     }
 }
@@ -133,14 +133,17 @@ impl Fmt {
     }
 }
 
-impl Test {
+impl TestArgs {
     fn run(&self, event: &Path) -> Result<ExitCode> {
         let Some(rules) = rules::load(&[rules::file(&self.file)?])? else { return Ok(ExitCode::FAILURE) };
         let body = std::fs::read(event).with_context(|| format!("cannot read {}", event.display()))?;
-        let context = Context { scope: Scope::Any(self.cluster.as_deref()), received: Timestamp::now() };
+        let context = IntakeContext {
+            scope: AllowedClusters::Any(self.cluster.as_deref()),
+            received: Timestamp::now(),
+        };
         let batch = intake::read(&body, context)?;
         if let (Some(refused), true) = (batch.refused.first(), batch.events.is_empty()) {
-            bail!("cannot read any of its alerts; the first: {}", refused.why);
+            bail!("cannot read any alert in the file; the first error: {}", refused.why);
         }
         let mut applies = false;
         for event in &batch.events {
@@ -163,7 +166,7 @@ impl Test {
                 RuleFacts { answers: &answers, past: &past, replicas: self.replicas, now: Timestamp::now() };
             let judgement = rule.judge(event, known);
             print(&judgement.to_string())?;
-            if judgement.verdict != heal::rules::Verdict::Not {
+            if judgement.verdict != heal::rules::RuleVerdict::Not {
                 return Ok(true);
             }
         }

@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 use tokio::process::{Child, Command};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-/// Maximum time for a condition of a runbook, in seconds.
+/// Maximum time in seconds that a test waits for a condition of a runbook.
 const LONGEST_WAIT_S: u32 = 60;
 const POLL: Duration = Duration::from_millis(50);
 /// Maximum time for the simulated cluster to start, and for its workloads to become ready.

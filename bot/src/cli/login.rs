@@ -40,9 +40,7 @@ impl LoginArgs {
             let answer = answer.with_context(|| format!("Petrel does not answer at {base}; set --url"))?;
             if answer.status() != StatusCode::UNAUTHORIZED {
                 store(base, &secret)?;
-                println!(
-                    "This terminal is signed in, at most for 12 hours. Signing out in the console ends it."
-                );
+                println!("This terminal is signed in for 12 hours, or until you sign out in the console.");
                 return Ok(ExitCode::SUCCESS);
             }
             tokio::time::sleep(POLL).await;

@@ -91,7 +91,7 @@ enum Command {
     Runbook(runbook::RunbookCommand),
     /// Follow the logs of this node and report findings of log rules
     Patrol(patrol::Patrol),
-    /// Inject faults and check that they are healed; needs an API token in PETREL_TOKEN
+    /// Inject faults and check that rules heal them; needs an API token in PETREL_TOKEN
     #[command(subcommand)]
     Drill(drill::DrillCommand),
     /// Print the custom resource `Operation` and its webhooks for a cluster
@@ -120,7 +120,7 @@ pub fn main() -> ExitCode {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let petrel = Petrel::parse();
     let outcome = match petrel.command {
-        // Start the log agent before everything below, so that it needs little memory.
+        // Start the log agent before the rest of the program is initialized, to save memory.
         Command::Patrol(patrol) => {
             log("info", None);
             patrol.run()

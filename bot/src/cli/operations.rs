@@ -13,7 +13,7 @@ use std::path::PathBuf;
 pub struct OperationsArgs {
     /// A cluster from [operations] clusters
     cluster: String,
-    /// The address of [operations] listen for the cluster's API server, such as
+    /// The URL at which the API server reaches [operations] listen, such as
     /// https://petrel.example.org:9443
     #[arg(long)]
     url: String,

@@ -7,18 +7,18 @@ use actions::cluster::Clusters;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use heal::event::Event;
-use heal::incident::{Attempt, End, Handling, Incident, past};
+use heal::incident::{End, Handling, HealingAttempt, Incident, past};
 use heal::language::ast::Condition;
 use heal::language::parse_duration;
 use heal::react::condition;
-use heal::rules::{ConditionResult, Outcome, Proposed, RuleFacts, Rules, Verdict};
+use heal::rules::{ConditionResult, Proposed, RuleFacts, RuleVerdict, Rules, Truth};
 use jiff::{SignedDuration, Timestamp};
 use ledger::Ledger;
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 /// Number of incidents per query.
 const PAGE: u32 = 200;
-/// Earlier fixes count towards the limits of rules for this time.
+/// How long an earlier fix counts towards the limits of rules.
 const REMEMBERED: SignedDuration = SignedDuration::from_hours(7 * 24);
 const MOST_REMEMBERED: usize = 20_000;
 /// Exit code if a rule would have reacted differently.
@@ -34,14 +34,14 @@ pub struct Replay {
     /// The folder or file with the rules [default: the configured rules]
     #[arg(long)]
     rules: Option<PathBuf>,
-    /// Also show incidents with the same result
+    /// Also show incidents for which the result would not change
     #[arg(long)]
     all: bool,
 }
 
 /// The reaction of a rule to an incident, real or simulated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Reaction {
+struct ReplayedReaction {
     rule: String,
     /// The first requested action, such as `restart`. `None` if the rule made no request.
     action: Option<String>,
@@ -70,7 +70,7 @@ impl Replay {
         since: Timestamp,
     ) -> Result<ExitCode> {
         let (mut same, mut different, mut old) = (0_u64, 0_u64, 0_u64);
-        let mut attempts: Vec<Attempt> = Vec::new();
+        let mut attempts: Vec<HealingAttempt> = Vec::new();
         let mut after = None;
         print(&line("when", "where", "what", "then", "now"))?;
         loop {
@@ -89,8 +89,9 @@ impl Replay {
                     same += 1
                 }
                 if differs || self.all {
-                    let text =
-                        |reaction: &Option<Reaction>| reaction.as_ref().map(|reaction| reaction.text.clone());
+                    let text = |reaction: &Option<ReplayedReaction>| {
+                        reaction.as_ref().map(|reaction| reaction.text.clone())
+                    };
                     print(&line(
                         &incident.times.detected.strftime("%m-%d %H:%M").to_string(),
                         &incident.group.to_string(),
@@ -121,7 +122,7 @@ impl Replay {
 
 /// Whether rule and action are the same. Ignores the action if the rule made no request at that
 /// time.
-fn is_same(then: &Option<Reaction>, now: &Option<Reaction>) -> bool {
+fn is_same(then: &Option<ReplayedReaction>, now: &Option<ReplayedReaction>) -> bool {
     match (then, now) {
         (None, None) => true,
         (Some(then), Some(now)) => {
@@ -142,11 +143,11 @@ fn ended(incident: &Incident) -> &'static str {
 }
 
 /// Returns the first reaction of a rule at the time of the incident.
-async fn then(ledger: &Ledger, incident: &Incident, handling: &Handling) -> Result<Option<Reaction>> {
+async fn then(ledger: &Ledger, incident: &Incident, handling: &Handling) -> Result<Option<ReplayedReaction>> {
     let Some(first) = incident.healings.first() else {
         // A rule that only notifies people makes no request, so the incident stores no fix.
         let course = handling.course.as_ref();
-        return Ok(course.map(|course| Reaction {
+        return Ok(course.map(|course| ReplayedReaction {
             rule: course.rule.clone(),
             action: None,
             text: format!("\"{}\"", course.rule),
@@ -155,7 +156,7 @@ async fn then(ledger: &Ledger, incident: &Incident, handling: &Handling) -> Resu
     let view = ledger.view(first.request).await?;
     let action = view.map(|view| view.request.ask.action);
     let text = format!("\"{}\": {}", first.rule, action.as_deref().unwrap_or("it made no request"));
-    Ok(Some(Reaction { rule: first.rule.clone(), action, text }))
+    Ok(Some(ReplayedReaction { rule: first.rule.clone(), action, text }))
 }
 
 /// Returns the reaction of the given rules, or the reason why none applies. Adds the reaction to
@@ -165,8 +166,8 @@ async fn now(
     rules: &Rules,
     incident: &Incident,
     event: &Event,
-    attempts: &mut Vec<Attempt>,
-) -> (Option<Reaction>, String) {
+    attempts: &mut Vec<HealingAttempt>,
+) -> (Option<ReplayedReaction>, String) {
     let at = incident.times.detected;
     let recent = at.saturating_sub(REMEMBERED).unwrap_or(Timestamp::MIN);
     attempts.retain(|attempt| attempt.at >= recent);
@@ -179,14 +180,16 @@ async fn now(
         let judgement =
             rule.judge(event, RuleFacts { answers: &answers, past: &past, replicas: None, now: at });
         match &judgement.verdict {
-            Verdict::Not => {
-                let miss = judgement.looks.iter().find(|look| look.outcome == Outcome::No);
+            RuleVerdict::Not => {
+                let miss = judgement.looks.iter().find(|look| look.outcome == Truth::No);
                 why = miss.map_or(why, |look| format!("no rule: {} is false", look.text));
             }
-            Verdict::Stuck(stuck) => return (None, format!("\"{}\" cannot continue: {stuck}", rule.title)),
-            Verdict::Ask { proposal, alone } => {
+            RuleVerdict::Stuck(stuck) => {
+                return (None, format!("\"{}\" cannot continue: {stuck}", rule.title));
+            }
+            RuleVerdict::Ask { proposal, alone } => {
                 if attempts.len() < MOST_REMEMBERED {
-                    attempts.push(Attempt {
+                    attempts.push(HealingAttempt {
                         rule: rule.title.clone(),
                         target: incident.group.clone(),
                         at,
@@ -198,7 +201,7 @@ async fn now(
                 let click = if *alone { "" } else { " (needs approval: a condition is unknown)" };
                 let text = format!("\"{}\": {action}{click}", rule.title);
                 return (
-                    Some(Reaction { rule: rule.title.clone(), action: Some(action), text }),
+                    Some(ReplayedReaction { rule: rule.title.clone(), action: Some(action), text }),
                     String::new(),
                 );
             }
@@ -229,7 +232,7 @@ async fn answer(clusters: &Clusters, condition: &Condition, event: &Event, at: T
             condition.answer(&condition::promql(clusters, &query.value, lasting, event, at).await)
         }
         Condition::Exec { .. } | Condition::Log { .. } | Condition::Status { .. } => {
-            ConditionResult { outcome: Outcome::Unknown, why: "the past value is unknown".into() }
+            ConditionResult { outcome: Truth::Unknown, why: "the past value is unknown".into() }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! `petrel runbook`: writes runbooks with the help of a running Petrel.
 
-use super::api::{Api, accepted};
+use super::api::{PetrelClient, accepted};
 use super::output::print;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
@@ -27,7 +27,8 @@ impl RunbookCommand {
         if !incident.chars().all(|letter| letter.is_ascii_hexdigit() || letter == '-') {
             bail!("an id has eight letters and digits, such as 1f3c9a2b");
         }
-        let answer = accepted(Api::new(&url)?.get(&format!("/incidents/{incident}/runbook")).await?)?;
+        let answer =
+            accepted(PetrelClient::new(&url)?.get(&format!("/incidents/{incident}/runbook")).await?)?;
         print(answer["text"].as_str().unwrap_or_default())?;
         Ok(ExitCode::SUCCESS)
     }

@@ -7,7 +7,7 @@ use super::{
     line::{access_of, ask_of, command_in, context, not_here},
     nearest::{locate, suggest},
     objectives, on_call, patterns, people, pull_request, releases,
-    reply::{Answer, Caller, Reply, Stop},
+    reply::{Caller, CommandResult, Reply, Stop},
     requests, stats, timeline, versions, volumes, waiting, why,
 };
 use crate::{
@@ -84,7 +84,7 @@ async fn answer(
     let context = context(app, place, &clusters);
     let parsed = match debug_span!("parse").in_scope(|| parse(text, &context)) {
         Ok(parsed) => parsed,
-        // Suggest no corrected command as a button, because a button cannot send the file.
+        // Do not offer the corrected command as a button, because a button cannot send the file.
         Err(card) if file.is_some() => return Ok(Reply::Wrong(card)),
         Err(card) => {
             let card = locate(app, &caller.who, line, *card, &context, now).await;
@@ -115,7 +115,7 @@ async fn own(app: &App, caller: &Caller, line: OwnLine) -> Result<Reply, LedgerE
     Ok(reply)
 }
 
-async fn run(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+async fn run(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     match line.command {
         OwnCommand::Clusters => clusters::list(app, caller).await,
         OwnCommand::Find => find::find(app, caller, line).await,
@@ -168,7 +168,7 @@ async fn ask(
     has_file: bool,
 ) -> Result<Reply, LedgerError> {
     let canonical = hide_typed(&line.canonical);
-    // Suggest no command with a secret, because it would contain a placeholder instead.
+    // Do not suggest a command that has a secret: the suggestion would contain only a placeholder.
     let has_secret = canonical != line.canonical;
     let target = line.target.clone();
     let ask = match ask_of(&app.policy.current(), caller, line, text) {

@@ -1,7 +1,7 @@
 //! The commands `calendar` and `maintenance`.
 
 use super::grammar::{AT, CLUSTER, NAMESPACE, OwnLine, WHY};
-use super::reply::{Answer, Caller, Reply, Stop};
+use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::Guard;
 use crate::app::App;
 use crate::calendar::{CalendarEntry, maintenance_access};
@@ -16,7 +16,7 @@ use uuid::Uuid;
 /// Maximum number of table rows. The console shows all entries.
 const MOST: usize = 40;
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let mut all = app.calendar_for(&caller.who, caller.now).await?;
     if let Some(cluster) = line.text(CLUSTER) {
         all.retain(|one| one.clusters.iter().any(|of| of == cluster));
@@ -46,8 +46,8 @@ fn entry(caller: &Caller, kind: &'static str, silence: &Silence) -> HealingEntry
     HealingEntry { kind, actor: caller.actor.to_string(), request: None, body }
 }
 
-/// Announces maintenance of a cluster or namespace, which silences its alerts, or ends it.
-pub async fn maintenance(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+/// Announces or ends maintenance of a cluster or namespace. Maintenance silences its alerts.
+pub async fn maintenance(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let text = |name: &str| line.text(name).map(String::from);
     let (cluster, namespace) = (text(CLUSTER).unwrap_or_default(), text(NAMESPACE));
     let known = app.clusters_for(&caller.who, caller.now).0;
@@ -79,13 +79,13 @@ pub async fn maintenance(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     let from = planned.transpose()?.unwrap_or(caller.now);
     let (why, by) = (text(WHY).unwrap_or_default(), &caller.who.person.0);
     let silence = Silence::new(Uuid::now_v7(), matcher, from, lasts, by, &why)
-        .map_err(|refusal| wrong("This is not possible".into(), refusal.to_string()))?;
+        .map_err(|refusal| wrong("Cannot announce this maintenance".into(), refusal.to_string()))?;
     let entry = entry(caller, "maintenance.announced", &silence);
     app.ledger.keep_silence(&silence, entry, caller.now).await?;
     app.read_maintenance(caller.now).await?;
     let begins = (from > caller.now).then(|| ("From".to_string(), draw::time(from)));
     let fields = [("Until".into(), draw::time(silence.until)), ("By".into(), by.clone())];
-    let paused = "Meanwhile, Petrel heals nothing there and calls nobody.";
+    let paused = "During maintenance, Petrel runs no automatic fixes there and pages nobody.";
     Ok(Reply::said(Card {
         text: Some(format!("{why}\n{paused} `maintenance --end` ends it early.")),
         fields: begins.into_iter().chain(fields).collect(),
@@ -93,8 +93,15 @@ pub async fn maintenance(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     }))
 }
 
-/// Ends maintenance of a cluster or namespace. If none has begun, cancels the planned one.
-async fn end_maintenance(app: &App, caller: &Caller, matcher: &Matcher, place: &str, card: Card) -> Answer {
+/// Ends the current maintenance of a cluster or namespace. If no maintenance has begun, cancels the
+/// planned maintenance.
+async fn end_maintenance(
+    app: &App,
+    caller: &Caller,
+    matcher: &Matcher,
+    place: &str,
+    card: Card,
+) -> CommandResult {
     let mut standing = app.ledger.silences(caller.now).await?;
     standing.retain(|silence| silence.matcher == *matcher);
     let has_begun = standing.iter().any(|silence| silence.from <= caller.now);

@@ -1,12 +1,12 @@
 //! The command `clusters` lists versions, nodes and latency of the clusters.
 
-use super::reply::{Answer, Caller, Reply};
+use super::reply::{Caller, CommandResult, Reply};
 use crate::access::guard::{self, Guard};
 use crate::app::App;
 use crate::cards::{Card, Table, Tone};
 use actions::cluster::Health;
 
-pub async fn list(app: &App, caller: &Caller) -> Answer {
+pub async fn list(app: &App, caller: &Caller) -> CommandResult {
     Ok(Reply::said(draw(&app.health_for(&caller.who, caller.now).await)))
 }
 

@@ -1,7 +1,7 @@
 //! Completion of the command that a person is typing.
 
 use super::find::filter_of;
-use super::grammar::{self, Context, Names};
+use super::grammar::{self, CompletionNames, ParseContext};
 use super::names::{ClusterNames, kinds, short};
 use crate::app::App;
 use actions::cluster::Cluster;
@@ -21,7 +21,7 @@ pub async fn complete(
     who: &Who,
     line: &str,
     cursor: usize,
-    context: &Context<'_>,
+    context: &ParseContext<'_>,
     now: Timestamp,
 ) -> Vec<String> {
     let typed = &line[..line.floor_char_boundary(cursor.min(line.len()))];
@@ -55,7 +55,7 @@ pub async fn complete(
     }
     // Put objects from the command's own cluster and namespace first.
     targets.sort_by_key(|target| target.contains(' '));
-    grammar::complete(line, cursor, context, &Names { namespaces, targets })
+    grammar::complete(line, cursor, context, &CompletionNames { namespaces, targets })
 }
 
 /// Returns objects of the inventory that match the last word of `typed`.
@@ -78,17 +78,23 @@ async fn objects(app: &App, who: &Who, line: &str, typed: &str, now: Timestamp) 
 }
 
 /// Returns the cluster and namespace of a command, typed or from the room's defaults.
-fn place<'a>(line: &'a str, context: &Context<'a>) -> (Option<&'a str>, Option<&'a str>) {
+fn place<'a>(line: &'a str, context: &ParseContext<'a>) -> (Option<&'a str>, Option<&'a str>) {
     let cluster = option(line, "-c", "--cluster").or(context.cluster);
     (cluster, option(line, "-n", "--namespace").or(context.namespace))
 }
 
 /// Returns the names in the command's cluster and namespace that `who` may see.
-pub async fn names(app: &App, who: &Who, line: &str, context: &Context<'_>, now: Timestamp) -> Names {
+pub async fn names(
+    app: &App,
+    who: &Who,
+    line: &str,
+    context: &ParseContext<'_>,
+    now: Timestamp,
+) -> CompletionNames {
     let (cluster, namespace) = place(line, context);
-    let Some(cluster) = cluster else { return Names::default() };
+    let Some(cluster) = cluster else { return CompletionNames::default() };
     let (known, namespaces) = readable(app, who, cluster, now).await;
-    Names { targets: known.targets(&namespaces, namespace), namespaces }
+    CompletionNames { targets: known.targets(&namespaces, namespace), namespaces }
 }
 
 /// Returns all names in a cluster, and the namespaces that `who` may see.

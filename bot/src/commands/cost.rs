@@ -4,7 +4,7 @@
 use super::{
     find::contacts,
     grammar::{CLUSTER, NAMESPACE, OwnLine},
-    reply::{Answer, Caller, Reply},
+    reply::{Caller, CommandResult, Reply},
     volumes::{MOST_OBJECTS, Volume, clusters, volumes},
 };
 use crate::{
@@ -38,24 +38,60 @@ const KINDS: [&str; 9] = [
 const MOST: usize = 50;
 const SAVINGS: usize = 3;
 
+/// The measured usage of one resource by a pod.
+#[derive(Clone, Copy, Debug, Default)]
+struct Measured {
+    /// The average of the last week.
+    used: Option<f64>,
+    /// A forecast of what the pod needs.
+    needed: Option<f64>,
+}
+
 /// The measured usage of a pod, in cores and bytes.
 #[derive(Clone, Copy, Debug, Default)]
 struct Usage {
-    /// The average of the last week.
-    used: [Option<f64>; 2],
-    /// A forecast of what the pod needs.
-    needed: [Option<f64>; 2],
+    cpu: Measured,
+    memory: Measured,
+}
+
+impl Usage {
+    fn of(&mut self, resource: Resource) -> &mut Measured {
+        match resource {
+            Resource::Cpu => &mut self.cpu,
+            Resource::Memory => &mut self.memory,
+        }
+    }
+}
+
+/// The sums of one resource over several pods.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct ResourceSum {
+    requested: f64,
+    /// `None` if no pod has data.
+    used: Option<f64>,
+    /// A pod without a forecast counts as needing its requests.
+    needed: f64,
+}
+
+impl ResourceSum {
+    /// Adds a pod. Returns how much of its request the pod does not need.
+    fn add(&mut self, requested: f64, measured: Measured) -> f64 {
+        if let Some(used) = measured.used {
+            *self.used.get_or_insert(0.0) += used;
+        }
+        let needed = measured.needed.unwrap_or(requested);
+        self.requested += requested;
+        self.needed += needed;
+        (requested - needed).max(0.0)
+    }
 }
 
 /// The resources, in cores and bytes, and the monthly costs of a group of workloads.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Sum {
     pods: usize,
-    requested: [f64; 2],
-    /// `None` if no pod has data.
-    used: [Option<f64>; 2],
-    /// A pod without a forecast counts as needing its requests.
-    needed: [f64; 2],
+    cpu: ResourceSum,
+    memory: ResourceSum,
     /// Whether any pod has a forecast.
     has_forecast: bool,
     gpus: f64,
@@ -75,7 +111,7 @@ struct Saving {
     command: String,
 }
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let (clusters, mut notes) = clusters(app, caller, line.text(CLUSTER)).await?;
     if clusters.is_empty() {
         let footer = (!notes.is_empty()).then(|| notes.join(" · "));
@@ -105,7 +141,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
             needs.insert(access);
             asked.push(measure(app, cluster, caller.now).boxed());
         } else {
-            notes.push(format!("{cluster} without usage, because you may not use `top` there"));
+            notes.push(format!("No usage data for {cluster}, because you may not use `top` there"));
         }
     }
     for answer in join_all(asked).await {
@@ -146,13 +182,13 @@ async fn measure(app: &App, name: &str, now: Timestamp) -> Result<HashMap<String
         Ok::<_, String>(samples.into_iter().filter_map(value).collect::<Vec<_>>())
     };
     let mut pods: HashMap<String, Usage> = HashMap::new();
-    for (index, resource) in [Resource::Cpu, Resource::Memory].into_iter().enumerate() {
+    for resource in [Resource::Cpu, Resource::Memory] {
         let [used, needed] = prometheus.each_pod(resource);
         for (pod, value) in each_pod(&used).await? {
-            pods.entry(pod).or_default().used[index] = Some(value);
+            pods.entry(pod).or_default().of(resource).used = Some(value);
         }
         for (pod, value) in each_pod(&needed).await? {
-            pods.entry(pod).or_default().needed[index] = Some(value);
+            pods.entry(pod).or_default().of(resource).needed = Some(value);
         }
     }
     Ok(pods)
@@ -179,7 +215,7 @@ fn gpus(amounts: &BTreeMap<String, f64>) -> f64 {
 struct Costs<'a> {
     pods: Vec<&'a KnownObject>,
     disks: Vec<Volume<'a>>,
-    /// The nodes for which `pods` contains all pods.
+    /// The nodes whose pods are all in `pods`.
     nodes: Vec<&'a KnownObject>,
     /// The measured usage of each `cluster/namespace/pod`.
     usage: HashMap<String, Usage>,
@@ -196,28 +232,18 @@ impl Costs<'_> {
             let own = format!("Pod/{}", pod.name);
             let sum = sums.entry(group(pod, namespace, pod.owner.as_deref().unwrap_or(&own))).or_default();
             let requests = &pod.details.requests;
-            let requested = ["cpu", "memory"].map(|name| amount_of(requests, name));
+            let [cores, bytes] = ["cpu", "memory"].map(|name| amount_of(requests, name));
             let usage = self.usage.get(&format!("{}/{namespace}/{}", pod.cluster, pod.name));
-            let Usage { used, needed } = usage.copied().unwrap_or_default();
+            let Usage { mut cpu, mut memory } = usage.copied().unwrap_or_default();
             // A new pod has no forecast, because it may not have had its usual load yet.
-            let is_new =
-                self.now.duration_since(pod.created_at) < SignedDuration::try_from(LEAST).unwrap_or_default();
-            let mut unneeded = [0.0; 2];
-            for index in [0, 1] {
-                if let Some(used) = used[index] {
-                    *sum.used[index].get_or_insert(0.0) += used;
-                }
-                let forecast = needed[index].filter(|_| !is_new);
-                let needed = forecast.unwrap_or(requested[index]);
-                sum.has_forecast |= forecast.is_some();
-                sum.requested[index] += requested[index];
-                sum.needed[index] += needed;
-                unneeded[index] = (requested[index] - needed).max(0.0);
+            if self.now.duration_since(pod.created_at) < SignedDuration::try_from(LEAST).unwrap_or_default() {
+                (cpu.needed, memory.needed) = (None, None);
             }
+            sum.has_forecast |= cpu.needed.or(memory.needed).is_some();
             sum.pods += 1;
             sum.gpus += gpus(requests);
-            sum.cost += self.prices.compute(requested[0], requested[1], gpus(requests));
-            sum.unneeded += self.prices.compute(unneeded[0], unneeded[1], 0.0);
+            sum.cost += self.prices.compute(cores, bytes, gpus(requests));
+            sum.unneeded += self.prices.compute(sum.cpu.add(cores, cpu), sum.memory.add(bytes, memory), 0.0);
         }
         for disk in &self.disks {
             let sum =
@@ -314,20 +340,19 @@ impl Costs<'_> {
         let mut sums: Vec<(String, Sum)> = sums.into_iter().collect();
         sums.sort_by(|(_, a), (_, b)| b.cost.total_cmp(&a.cost));
         let total = |part: fn(&Sum) -> f64| self.prices.words(sums.iter().map(|(_, sum)| part(sum)).sum());
-        let both =
-            |[cores, memory]: [f64; 2]| format!("{}, {}", amount("cpu", cores), amount("memory", memory));
+        let both = |cores, memory| format!("{}, {}", amount("cpu", cores), amount("memory", memory));
         let knows_savings = |sum: &Sum| sum.has_forecast || sum.idle_disks > 0.0;
         let row = |(name, sum): &(String, Sum)| {
             let unknown = || if sum.pods > 0 { "no data yet" } else { "-" }.to_string();
-            let used = sum.used[0].zip(sum.used[1]).map(|(cores, memory)| both([cores, memory]));
+            let used = sum.cpu.used.zip(sum.memory.used).map(|(cores, memory)| both(cores, memory));
             let not_needed = || self.prices.words(sum.unneeded + sum.idle_disks);
             vec![
                 name.clone(),
                 self.prices.words(sum.cost),
                 if knows_savings(sum) { not_needed() } else { unknown() },
-                both(sum.requested),
+                both(sum.cpu.requested, sum.memory.requested),
                 used.unwrap_or_else(unknown),
-                if sum.has_forecast { both(sum.needed) } else { unknown() },
+                if sum.has_forecast { both(sum.cpu.needed, sum.memory.needed) } else { unknown() },
                 digits(sum.gpus),
                 amount("memory", sum.disks),
             ]
@@ -343,7 +368,7 @@ impl Costs<'_> {
         let text = match sums.iter().any(|(_, sum)| knows_savings(sum)) {
             true => {
                 let not_needed = total(|sum| sum.unneeded + sum.idle_disks);
-                format!("{not_needed} of it is for requests and disks that nobody needs.")
+                format!("{not_needed} of this cost is for unneeded resource requests and unused disks.")
             }
             false => "Petrel needs one day of usage data to estimate savings.".into(),
         };
@@ -386,8 +411,10 @@ mod tests {
 
     fn card(by: &str, objects: &[KnownObject], prices: &Prices) -> Card {
         let usage = [("web-1", [0.75, GIB]), ("web-2", [3.0, GIB]), ("new-1", [0.0, 0.0])];
-        let usage = usage.map(|(pod, needed)| {
-            (format!("prod-eu/shop/{pod}"), Usage { used: [Some(0.5), Some(GIB)], needed: needed.map(Some) })
+        let usage = usage.map(|(pod, [cores, bytes])| {
+            let cpu = Measured { used: Some(0.5), needed: Some(cores) };
+            let memory = Measured { used: Some(GIB), needed: Some(bytes) };
+            (format!("prod-eu/shop/{pod}"), Usage { cpu, memory })
         });
         let costs = Costs {
             pods: objects.iter().filter(|one| is_running(one)).collect(),

@@ -2,7 +2,7 @@
 //! `undo`.
 
 use super::grammar::{OwnLine, WHY};
-use super::reply::{Answer, Caller, Reply};
+use super::reply::{Caller, CommandResult, Reply};
 use super::requests::named;
 use crate::app::App;
 use actions::gate::Ballot;
@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use ledger::{Actor, Decided, Digest, LedgerError, RequestId, RunChoice, Verdict};
 
 /// Handles `approve <ID>` and `deny <ID>`.
-pub async fn typed_vote(app: &App, caller: &Caller, line: &OwnLine, verdict: Verdict) -> Answer {
+pub async fn typed_vote(app: &App, caller: &Caller, line: &OwnLine, verdict: Verdict) -> CommandResult {
     let ballot = Ballot {
         request: named(app, caller, line).await?,
         actor: caller.actor.clone(),
@@ -24,13 +24,13 @@ pub async fn typed_vote(app: &App, caller: &Caller, line: &OwnLine, verdict: Ver
 }
 
 /// Handles `cancel <ID>`.
-pub async fn typed_cancel(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn typed_cancel(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let request = named(app, caller, line).await?;
     Ok(cancel(app, &caller.actor, request, line.text(WHY), caller.now).await?)
 }
 
 /// Handles `retry <ID>`, `skip <ID>` and `undo <ID>`.
-pub async fn typed_answer(app: &App, caller: &Caller, line: &OwnLine, choice: RunChoice) -> Answer {
+pub async fn typed_answer(app: &App, caller: &Caller, line: &OwnLine, choice: RunChoice) -> CommandResult {
     let request = named(app, caller, line).await?;
     Ok(answer(app, &caller.actor, request, choice, None, line.text(WHY), caller.now).await?)
 }

@@ -3,7 +3,7 @@
 
 use super::grammar::{CLUSTER, Line, NAMESPACE, OwnLine, command_help, parse};
 use super::line::{context, own_ask, target};
-use super::reply::{Answer, Caller, Reply, Stop};
+use super::reply::{Caller, CommandResult, Reply, Stop};
 use super::versions::may_read;
 use crate::access::Guard;
 use crate::app::App;
@@ -17,7 +17,7 @@ const MOST: usize = 100;
 /// Maximum number of objects with buttons.
 const BUTTONS: usize = 5;
 
-pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let clusters = match line.text(CLUSTER) {
         Some(cluster) => vec![cluster.into()],
         None => app.clusters_for(&caller.who, caller.now).0,
@@ -121,7 +121,7 @@ fn restore(drift: &Drift) -> String {
     )
 }
 
-pub async fn typed_accept(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn typed_accept(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let target = target(line)?;
     let filter = DriftFilter { clusters: vec![target.cluster], namespace: target.namespace, object: None };
     let found = readable(app, caller, &filter).await?;
@@ -157,13 +157,13 @@ pub async fn click(
         Some(drift) => accept(app, caller, drift).await.map(Clicked::Answered),
         None => Ok(Clicked::Answered(Reply::wrong(Card {
             text: Some("`drift` shows the current differences.".into()),
-            ..Card::titled(Tone::Bad, "The object has changed since")
+            ..Card::titled(Tone::Bad, "The object has changed since this card was posted")
         }))),
     }
 }
 
 /// Accepts a difference. This needs the same permission as restoring the approved version.
-async fn accept(app: &App, caller: &Caller, drift: &Drift) -> Answer {
+async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
     let policy = app.policy.current();
     if policy.is_machine(&caller.who.person) {
         return Err(Refusal::Policy { reason: "Only a person can do that.".into() }.into());

@@ -1,6 +1,6 @@
 //! Explains what policy decides about a command. Changes nothing and makes no request.
 
-use super::grammar::{Context, Line, parse};
+use super::grammar::{Line, ParseContext, parse};
 use super::line::{access_of, ask_of};
 use super::reply::Caller;
 use crate::{app::App, cards::draw};
@@ -8,7 +8,7 @@ use actions::gate::Explanation;
 use jiff::Timestamp;
 use ledger::{Actor, Decision, LedgerError, RequestId};
 
-pub struct Explained {
+pub struct ExplanationText {
     pub lines: Vec<String>,
     /// Whether the command would run, immediately or after an approval.
     pub is_allowed: bool,
@@ -20,11 +20,11 @@ pub async fn explain(
     app: &App,
     actor: &Actor,
     command: &str,
-    context: &Context<'_>,
+    context: &ParseContext<'_>,
     with_trace: bool,
     now: Timestamp,
-) -> Result<Explained, LedgerError> {
-    let one = |line: String, is_allowed| Ok(Explained { lines: vec![line], is_allowed });
+) -> Result<ExplanationText, LedgerError> {
+    let one = |line: String, is_allowed| Ok(ExplanationText { lines: vec![line], is_allowed });
     let Some(who) = app.gate.who(actor).await? else {
         return one(app.gate.stranger(actor).to_string(), false);
     };
@@ -37,7 +37,10 @@ pub async fn explain(
             };
         }
         Ok(Line::Own(_)) => {
-            return one(format!("This changes nothing. It shows what {} may read.", who.person), true);
+            return one(
+                format!("Petrel answers this command itself, and shows only what {} may read.", who.person),
+                true,
+            );
         }
         Err(card) => return one(draw::text(&card, str::to_string), false),
     };
@@ -48,7 +51,7 @@ pub async fn explain(
         Ok(ask) => ask,
         Err(refusal) => {
             lines.push(refusal.to_string());
-            return Ok(Explained { lines, is_allowed: false });
+            return Ok(ExplanationText { lines, is_allowed: false });
         }
     };
     let explained = match app.gate.explain(&ask, now).await? {
@@ -62,12 +65,12 @@ pub async fn explain(
         }
         Explanation::NoPlan(why) => {
             lines.push(format!("no plan: {why}"));
-            return Ok(Explained { lines, is_allowed: false });
+            return Ok(ExplanationText { lines, is_allowed: false });
         }
     };
     lines.extend(explained.trace.iter().filter(|_| with_trace).map(|line| format!("  {line}")));
     lines.push(decision(&explained.decision));
-    Ok(Explained { lines, is_allowed: !matches!(explained.decision, Decision::Refuse { .. }) })
+    Ok(ExplanationText { lines, is_allowed: !matches!(explained.decision, Decision::Refuse { .. }) })
 }
 
 fn decision(decision: &Decision) -> String {

@@ -37,29 +37,29 @@ pub async fn download(config: &Config, place: &Place, urls: &[String]) -> Result
 }
 
 /// The platform that stores an attached file.
-enum Source<'a> {
+enum FilePlatform<'a> {
     /// Downloads from Slack need the bot's token.
     Slack(&'a SecretString),
     Discord,
 }
 
-async fn one(client: &Client, url: &str, source: Source<'_>) -> Result<String, String> {
+async fn one(client: &Client, url: &str, source: FilePlatform<'_>) -> Result<String, String> {
     let lost = |error: reqwest::Error| {
         tracing::warn!(error = %error.without_url(), "could not download an attached file");
-        "The attached file cannot be downloaded. Send it again, or write it below the command".to_string()
+        "The attached file cannot be downloaded. Send it again, or paste it below the command".to_string()
     };
     let mut call = client.get(url);
-    if let Source::Slack(token) = source {
+    if let FilePlatform::Slack(token) = source {
         call = call.bearer_auth(token.expose_secret());
     }
     let mut answer = call.send().await.and_then(reqwest::Response::error_for_status).map_err(lost)?;
     let bytes = body(&mut answer, LARGEST).await.map_err(lost)?.ok_or("A file can have at most 1 MB")?;
-    String::from_utf8(bytes).map_err(|_| "The attached file is not a text".into())
+    String::from_utf8(bytes).map_err(|_| "The attached file is not a text file".into())
 }
 
 /// Returns the platform of a file's URL, or `None` if the URL does not belong to the room's
 /// platform. Otherwise a forged message could make Petrel send its token to another server.
-fn source<'a>(config: &'a Config, place: &Place, url: &str) -> Option<Source<'a>> {
+fn source<'a>(config: &'a Config, place: &Place, url: &str) -> Option<FilePlatform<'a>> {
     let url = Url::parse(url).ok()?;
     let is_at = |base: &str, host: &str| {
         let test = is_loopback(base) && Url::parse(base).is_ok_and(|base| base.origin() == url.origin());
@@ -70,11 +70,11 @@ fn source<'a>(config: &'a Config, place: &Place, url: &str) -> Option<Source<'a>
             let slack = config.slack.as_ref()?;
             let api = Url::parse(&slack.api_url).ok()?;
             let host = format!("files.{}", api.host_str()?);
-            is_at(&slack.api_url, &host).then_some(Source::Slack(&slack.bot_token))
+            is_at(&slack.api_url, &host).then_some(FilePlatform::Slack(&slack.bot_token))
         }
         "discord" => {
             let discord = config.discord.as_ref()?;
-            is_at(&discord.api_url, "cdn.discordapp.com").then_some(Source::Discord)
+            is_at(&discord.api_url, "cdn.discordapp.com").then_some(FilePlatform::Discord)
         }
         _ => None,
     }

@@ -3,7 +3,7 @@
 
 use super::grammar::OwnLine;
 use super::line::target;
-use super::reply::{Answer, Caller, Reply};
+use super::reply::{Caller, CommandResult, Reply};
 use crate::access::inventory::access;
 use crate::access::{Guard, guard};
 use crate::app::App;
@@ -43,7 +43,7 @@ pub fn filter_of(text: &str, limit: u32) -> InventoryFilter {
     filter
 }
 
-pub async fn find(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn find(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let words: Vec<&str> =
         line.matches.get_many::<String>("words").into_iter().flatten().map(String::as_str).collect();
     let text = words.join(" ");
@@ -95,7 +95,7 @@ fn row(object: &KnownObject) -> Vec<String> {
     ]
 }
 
-pub async fn owner(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn owner(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let typed = target(line)?;
     let namespace = typed.namespace.as_deref();
     let Some(object) = one(app, caller, &typed.cluster, &typed.kind, &typed.name, namespace).await? else {

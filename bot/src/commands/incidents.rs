@@ -3,7 +3,7 @@
 use super::grammar::{OwnLine, WHY};
 use super::intervene::{self, intervene, no_such};
 use super::line::only_one;
-use super::reply::{Answer, Caller, Reply, Stop};
+use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::guard::{self, Guard};
 use crate::app::App;
 use crate::cards::{self, Card, Table, Tone, draw};
@@ -14,7 +14,7 @@ use ledger::{IncidentId, RequestId};
 
 const MOST: u32 = 50;
 
-pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let open_only = !line.matches.get_flag("all");
     let found = app.incidents_for(&caller.who, open_only, MOST, caller.now).await?;
     let mut guards: Vec<Guard> =
@@ -62,7 +62,7 @@ fn row((incident, handling): &(Incident, Handling), awaiting: &[RequestId]) -> V
     ]
 }
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let id = named(app, caller, line).await?;
     let card = cards::incident::incident(app, id, true, caller.now).await?;
     Ok(match card.and_then(|card| app.card_for(&caller.who, card, caller.now)) {
@@ -71,14 +71,14 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     })
 }
 
-pub async fn take(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn take(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let back = line.matches.get_flag("back");
     let intervention = if back { Intervention::HandBack } else { Intervention::TakeOver };
     let id = named(app, caller, line).await?;
     Ok(intervene(app, &caller.actor, id, &intervention, caller.now).await?)
 }
 
-pub async fn silence(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn silence(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let lasts = line.matches.get_one::<SignedDuration>("lasts").copied();
     let lasts = lasts.unwrap_or(SignedDuration::from_hours(1));
     let why = line.text(WHY).unwrap_or_default().to_string();
@@ -86,7 +86,7 @@ pub async fn silence(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     Ok(intervene(app, &caller.actor, id, &Intervention::Silence { lasts, why }, caller.now).await?)
 }
 
-pub async fn unblock(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn unblock(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let id = named(app, caller, line).await?;
     Ok(intervene::unblock(app, &caller.actor, id, line.text("rule"), caller.now).await?)
 }

@@ -2,7 +2,7 @@
 
 use super::grammar::{CLUSTER, OwnLine, WHY};
 use super::line::context;
-use super::reply::{Answer, Caller, Reply, Stop};
+use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::findings::access;
 use crate::access::{Guard, guard};
 use crate::app::App;
@@ -22,7 +22,7 @@ fn wrong(title: impl Into<String>, text: impl Into<String>) -> Stop {
     Stop::Reply(Reply::wrong(Card { text: Some(text.into()), ..Card::titled(Tone::Bad, title) }))
 }
 
-pub async fn inspect(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn inspect(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let clusters = app.clusters_for(&caller.who, caller.now);
     let name = line.text(CLUSTER).or(context(app, caller.place.as_ref(), &clusters).cluster);
     let known = clusters.0.iter().find(|known| Some(known.as_str()) == name);
@@ -58,7 +58,7 @@ pub async fn inspect(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     Ok(Reply::said(Card { cluster: Some(badge), ..inspection::everything(cluster.name(), &results) }))
 }
 
-pub async fn accept_finding(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn accept_finding(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let id = line.text("id").unwrap_or_default();
     let lasts = line.matches.get_one::<SignedDuration>("lasts").copied().unwrap_or(LONGEST).min(LONGEST);
     let mut found = None;

@@ -1,7 +1,9 @@
 //! Interprets a command in its room: default values, the commands that the room allows, and who
 //! sees the answer.
 
-use super::grammar::{self, AskLine, BREAK_GLASS, Context, Line, OwnLine, QueryLine, command_help, parse};
+use super::grammar::{
+    self, AskLine, BREAK_GLASS, Line, OwnLine, ParseContext, QueryLine, command_help, parse,
+};
 use super::reply::{Caller, Reply, Stop};
 use crate::access::Guard;
 use crate::app::App;
@@ -31,8 +33,7 @@ pub fn target(line: &OwnLine) -> Result<Target, Stop> {
     }
 }
 
-/// Returns the only complete id for a short id. Stops with a card if there is none or more than
-/// one.
+/// Expands a short id to the full id. Stops with a card unless exactly one id matches.
 pub fn only_one<Id: Display>(
     mut found: Vec<Id>,
     short: &str,
@@ -44,7 +45,7 @@ pub fn only_one<Id: Display>(
         (_, Some(last)) => Card {
             text: Some("Type the full id.".into()),
             fields: found.iter().chain([&last]).map(|id| (short.to_string(), id.to_string())).collect(),
-            ..Card::titled(Tone::Bad, format!("{short} stands for several ids"))
+            ..Card::titled(Tone::Bad, format!("{short} matches several ids"))
         },
     };
     Err(Stop::Reply(Reply::wrong(card)))
@@ -55,14 +56,14 @@ pub fn context<'a>(
     app: &'a App,
     place: Option<&Place>,
     (clusters, hidden): &'a (Vec<String>, Vec<String>),
-) -> Context<'a> {
+) -> ParseContext<'a> {
     let room = place.and_then(|place| app.config.room(place));
     let cluster = match room.and_then(|room| room.cluster.as_ref()) {
         Some(name) => clusters.iter().chain(hidden).find(|known| *known == name),
         // If there is only one cluster, people need not name it.
         None => clusters.first().filter(|_| clusters.len() + hidden.len() == 1),
     };
-    Context {
+    ParseContext {
         clusters,
         hidden,
         cluster: cluster.map(String::as_str),
@@ -133,8 +134,8 @@ pub fn access_of(line: &QueryLine) -> Access {
     Access { query: line.query.right(&line.matches).into(), cluster: line.cluster.clone(), scope }
 }
 
-/// Returns the permissions for reading a typed command. A command without a target may contain any
-/// name, for example in its reason, so readers need access to everything.
+/// Returns the permissions for reading a typed command. A command without a target can mention any
+/// object, for example in its reason, so readers need access to everything.
 pub fn guard(app: &App, place: &Place, text: &str) -> Guard {
     let clusters = (app.clusters.names(), Vec::new());
     match parse(grammar::bare(text), &context(app, Some(place), &clusters)) {

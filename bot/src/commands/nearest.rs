@@ -3,7 +3,8 @@
 
 use super::completion::{self, option};
 use super::grammar::{
-    self, BREAK_GLASS, CLUSTER, Context, Line, Names, join, nearest, parse, send_instead, with_option,
+    self, BREAK_GLASS, CLUSTER, CompletionNames, Line, ParseContext, join, nearest, parse, send_instead,
+    with_option,
 };
 use super::names::kinds;
 use crate::app::App;
@@ -22,7 +23,7 @@ const SEARCHED: u32 = 20;
 /// there is nothing to suggest.
 pub async fn suggest(app: &App, who: &Who, line: &str, card: &Card, now: Timestamp) -> Option<Card> {
     let clusters = app.clusters_for(who, now);
-    let context = Context { clusters: &clusters.0, hidden: &clusters.1, ..Context::default() };
+    let context = ParseContext { clusters: &clusters.0, hidden: &clusters.1, ..ParseContext::default() };
     let mut lines = match grammar::object(line) {
         Some((Some(kind), name)) => about(app, who, line, of_kind(Some(kind), name), &context, now).await,
         _ => Vec::new(),
@@ -45,7 +46,7 @@ pub async fn locate(
     who: &Who,
     typed: &str,
     card: Card,
-    context: &Context<'_>,
+    context: &ParseContext<'_>,
     now: Timestamp,
 ) -> Card {
     // Start from the command with corrected typing errors, if there is one.
@@ -77,7 +78,7 @@ pub async fn locate(
 }
 
 /// Returns the canonical command if it is a valid query.
-fn question(line: &str, context: &Context<'_>) -> Option<String> {
+fn question(line: &str, context: &ParseContext<'_>) -> Option<String> {
     match parse(line, context) {
         Ok(Line::Query(line)) => Some(line.canonical),
         _ => None,
@@ -95,7 +96,7 @@ async fn about(
     who: &Who,
     line: &str,
     objects: InventoryFilter,
-    context: &Context<'_>,
+    context: &ParseContext<'_>,
     now: Timestamp,
 ) -> Vec<String> {
     // Ignore errors, because suggestions are optional.
@@ -136,7 +137,7 @@ fn with_lines(card: &Card, mut lines: Vec<String>) -> Option<Card> {
 }
 
 /// Corrects the first wrong name in a complete command with cluster and namespace.
-fn corrected(line: &str, names: &Names) -> Option<String> {
+fn corrected(line: &str, names: &CompletionNames) -> Option<String> {
     let mut words = shell_words::split(line).ok()?;
     let command = usize::from(words.first()? == BREAK_GLASS);
     let is_get = words.get(command)? == "get";
@@ -200,7 +201,7 @@ mod tests {
 
     #[test]
     fn the_first_wrong_name_is_corrected() {
-        let names = Names {
+        let names = CompletionNames {
             namespaces: vec!["infra".into(), "shop".into()],
             targets: vec!["deploy/cart".into(), "deploy/checkout".into(), "sts/chekout-db".into()],
         };

@@ -1,7 +1,7 @@
-//! The command `objectives` lists service level objectives and the rest of their error budgets.
+//! The command `objectives` lists service level objectives and their remaining error budgets.
 
 use super::grammar::{CLUSTER, NAMESPACE, OwnLine};
-use super::reply::{Answer, Caller, Reply};
+use super::reply::{Caller, CommandResult, Reply};
 use crate::access::Guard;
 use crate::app::App;
 use crate::cards::{Card, Table, Tone};
@@ -12,7 +12,7 @@ use ledger::Target;
 
 const MOST: usize = 100;
 
-pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let mut all = app.objectives_for(&caller.who, caller.now).await;
     all.retain(|one| {
         let Target { cluster, namespace, .. } = &one.objective.target;

@@ -2,7 +2,7 @@
 
 use super::grammar::OwnLine;
 use super::line::target;
-use super::reply::{Answer, Caller, Reply};
+use super::reply::{Caller, CommandResult, Reply};
 use crate::app::App;
 use crate::cards::{Card, Table, Tone, draw};
 use actions::policy::{Access, Scope};
@@ -14,7 +14,7 @@ const MOST: usize = 50;
 /// The longest possible period, because Petrel deletes older counts.
 const LONGEST: SignedDuration = SignedDuration::from_hours(7 * 24);
 
-pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let Target { cluster, namespace, name, .. } = target(line)?;
     let namespace = namespace.as_deref();
     let access = Access { query: "logs".into(), cluster: cluster.clone(), scope: Scope::of(namespace) };
@@ -24,21 +24,21 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     let is_known = stored.is_some();
     let messages = Messages::read(stored);
     let found = messages.since(caller.now - since);
-    let row = |(message, count, is_new): &(&heal::intake::messages::Message, u64, bool)| {
+    let row = |(message, count, is_new): &(&heal::intake::messages::LogMessage, u64, bool)| {
         let marks = [(*is_new, "new"), (message.is_error, "error")];
         let marks: Vec<&str> = marks.into_iter().filter_map(|(is, mark)| is.then_some(mark)).collect();
         vec![count.to_string(), marks.join(", "), draw::time(message.first), message.text.clone()]
     };
     let text = match found.len() {
-        0 if is_known => Some("It wrote nothing in this time.".to_string()),
-        0 => Some("Log patrol has not seen its logs. docs/PATROL.md explains how to set it up.".into()),
+        0 if is_known => Some("The workload logged nothing in this period.".to_string()),
+        0 => Some("Log patrol has not seen this workload. docs/PATROL.md explains the setup.".into()),
         all if all > MOST => Some(format!("The first {MOST} of {all}.")),
         _ => None,
     };
     Ok(Reply::said(Card {
         text,
         table: Table::new(&["lines", "", "first seen", "message"], found.iter().take(MOST).map(row), []),
-        footer: Some("\"new\": the last release was the first to write it.".into()),
+        footer: Some("\"new\": the message first appeared in the last release.".into()),
         cluster: Some(draw::badge(&cluster, &app.labels(&cluster))),
         guard: access.into(),
         ..Card::titled(Tone::Neutral, format!("Log messages of {name} in the last {since:#}"))

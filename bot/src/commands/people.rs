@@ -1,15 +1,15 @@
 //! The commands `people` and `whoami` show a person's identities and link new ones.
 //!
-//! To link a new identity, a known identity gets a secret code, and the new one types it. Both must
-//! belong to people in a chat, so that a stolen API token cannot create a second identity that can
-//! approve.
+//! To link a new identity, a person requests a secret code with a known identity, and types it with
+//! the new identity. Both must be chat identities, so that a stolen API token cannot create a
+//! second identity that can approve.
 //!
 //! Only identities from the policy file get codes. So a thief who linked an identity with a stolen
 //! code cannot link more, and `people unlink` removes it. When a code is used, Petrel notifies the
 //! person in every chat.
 
 use super::grammar::{OwnLine, attached};
-use super::reply::{Answer, Caller, Reply};
+use super::reply::{Caller, CommandResult, Reply};
 use crate::app::App;
 use crate::cards::{Card, Tone, draw};
 use actions::identity;
@@ -38,11 +38,11 @@ pub fn whoami(app: &App, caller: &Caller) -> Reply {
     Reply::private(Card { fields, ..Card::titled(Tone::Neutral, format!("You are {}", caller.who.person)) })
 }
 
-pub async fn people(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn people(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     Ok(match (line.text("do"), line.text("what")) {
         // Refuse the API and terminals, because their tokens could be stolen.
         (Some(_), _) if !is_in_chat(&caller.actor) || caller.place.is_none() => Reply::wrong(Card {
-            text: Some("Type it in Slack, Discord or the console.".into()),
+            text: Some("Type this command in Slack, Discord or the console.".into()),
             ..Card::titled(Tone::Bad, format!("{} cannot link or remove identities", caller.actor))
         }),
         (Some("link"), None) => offer(app, caller).await?,
@@ -65,8 +65,8 @@ pub fn typed_code(text: &str) -> Option<&str> {
     }
 }
 
-/// Returns the command as the room may see it: without the code, which links everybody who types
-/// it, and without its file, which can contain secrets.
+/// Returns the command as the room may see it. Removes the link code, which anybody could use, and
+/// the attached file, which can contain secrets.
 pub fn without_code(text: &str) -> &str {
     typed_code(text).map_or(attached(text).0, |_| "people link (code)")
 }
@@ -116,12 +116,12 @@ async fn notify(app: &App, offer: &LinkOffer, new: &Actor, key: &str) -> Result<
     let LinkOffer { person, actor: by, place, .. } = offer;
     let card = draw::json(&Card {
         text: Some(format!(
-            "Its votes and requests now count as yours. If you did not do this, type `people unlink {new}` at once, \
-             and tell the people who maintain the policy file."
+            "Votes and requests of this identity now count as yours. If you did not do this, type \
+             `people unlink {new}` at once, and tell the people who maintain the policy file."
         )),
         ..Card::titled(Tone::Urgent, format!("{new} was linked to you"))
     });
-    // Notify the identity that got the code in the room where it requested the code.
+    // The identity that requested the code gets the message in the room where it asked.
     let place = |actor: &Actor| match actor == new {
         true => None,
         false => place.clone().filter(|_| actor == by).or_else(|| direct(app, actor)),
@@ -131,7 +131,8 @@ async fn notify(app: &App, offer: &LinkOffer, new: &Actor, key: &str) -> Result<
 
 /// Notifies a person about a new passkey in all their chats, because a thief could have added it.
 pub async fn notify_passkey(app: &App, person: &Person, id: &str) -> Result<(), LedgerError> {
-    let text = "It can approve in your name. If you did not add it, tell the people who maintain the policy file at once.";
+    let text = "This passkey can approve in your name. If you did not add it, tell the people who \
+                maintain the policy file at once.";
     let card =
         Card { text: Some(text.into()), ..Card::titled(Tone::Urgent, "A passkey was added to your account") };
     tell(app, person, &draw::json(&card), &format!("passkey:{id}"), |actor| direct(app, actor)).await
@@ -189,8 +190,8 @@ async fn offer(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
         key: caller.key.clone(),
     };
     if !app.ledger.offer_link(&offer, &hash(&code), LASTS, caller.now).await? {
-        // The process that created the code has stopped. The database contains only the code's
-        // hash.
+        // An earlier attempt created the code, but its process stopped before showing it. The
+        // database contains only the code's hash.
         return Ok(Reply::wrong(Card::titled(Tone::Bad, "The code was lost. Type `people link` again")));
     }
     Ok(Reply::private(Card {
@@ -233,12 +234,12 @@ async fn list(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
     for link in app.ledger.links(person).await? {
         let who = app.policy.current().who(&link.actor);
         let said = match who.filter(|who| who.person != *person) {
-            Some(who) => format!("linked, but the policy file says it is {}", who.person),
+            Some(who) => format!("linked, but the policy file assigns it to {}", who.person),
             None => format!("linked by {} on {}", link.by, draw::time(link.at)),
         };
         fields.push((link.actor.to_string(), said));
     }
-    let text = Some("`people link` adds one from another chat.".to_string());
+    let text = Some("`people link` adds an identity from another chat.".to_string());
     Ok(Reply::private(Card { fields, text, ..Card::titled(Tone::Neutral, format!("You are {person}")) }))
 }
 
@@ -256,8 +257,8 @@ async fn unlink(app: &App, caller: &Caller, identity: &str) -> Result<Reply, Led
         return wrong(format!("{actor} is not linked to you"));
     }
     let now = match identity::who(&app.policy.current(), &app.ledger, &actor).await? {
-        Some(who) => format!("By the policy file it is {}.", who.person),
-        None => "Petrel no longer knows it. Its earlier requests and votes remain valid.".into(),
+        Some(who) => format!("The policy file assigns this identity to {}.", who.person),
+        None => "Petrel no longer knows this identity. Its earlier requests and votes remain valid.".into(),
     };
     Ok(Reply::private(Card { text: Some(now), ..Card::titled(Tone::Good, format!("{actor} was unlinked")) }))
 }

@@ -1,7 +1,7 @@
 //! The command `pull-request` adds the change of a request to the manifests in Git.
 
 use super::grammar::OwnLine;
-use super::reply::{Answer, Caller, Reply};
+use super::reply::{Caller, CommandResult, Reply};
 use super::requests::named;
 use crate::app::App;
 use crate::cards::{Card, Tone};
@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Maximum duration of the command. Each manifest needs several calls to the Git host.
 const WITHIN: Duration = Duration::from_secs(45);
 
-pub async fn typed(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn typed(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let request = named(app, caller, line).await?;
     Ok(open(app, &caller.actor, request, caller.now).await?)
 }

@@ -1,7 +1,7 @@
 //! The commands `releases` and `release NAME` show the Helm releases on all clusters.
 
 use super::grammar::{CLUSTER, NAMESPACE, OwnLine};
-use super::reply::{Answer, Caller, Reply};
+use super::reply::{Caller, CommandResult, Reply};
 use crate::app::App;
 use crate::cards::{Card, Code, Tone, draw};
 use crate::releases::{InstalledRelease, ReleaseFilter, Releases, find, history, table};
@@ -9,12 +9,12 @@ use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(20);
 
-pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let found = find(app, &caller.who, &asked(line), caller.now).await?;
     Ok(Reply::said(all("Helm releases", found)))
 }
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let name = line.text("name").unwrap_or_default();
     let releases =
         find(app, &caller.who, &ReleaseFilter { name: Some(name), ..asked(line) }, caller.now).await?;

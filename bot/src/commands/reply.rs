@@ -51,7 +51,7 @@ impl Reply {
     }
 }
 
-/// Stops a command early. It makes the operator `?` usable in handlers.
+/// The error type of command handlers, which lets `?` end a command early.
 #[derive(Debug)]
 pub enum Stop {
     /// Reply with this instead of the usual answer, for example because a request does not exist.
@@ -71,4 +71,4 @@ impl From<Refusal> for Stop {
     }
 }
 
-pub type Answer = Result<Reply, Stop>;
+pub type CommandResult = Result<Reply, Stop>;

@@ -2,7 +2,7 @@
 
 use super::grammar::{CLUSTER, OwnLine};
 use super::line::{only_one, target};
-use super::reply::{Answer, Caller, Reply, Stop};
+use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::Guard;
 use crate::app::App;
 use crate::cards::{Card, Table, Tone, draw};
@@ -12,28 +12,29 @@ use ledger::{Person, Refusal, Request, RequestFilter, RequestId, RequestState};
 /// Maximum number of requests in `history`.
 const MOST: u32 = 20;
 
-pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let filter = filter(&line.matches, &caller.who.person);
     let found = app.requests_for(&caller.who, filter, caller.now).await?.rows;
-    let none = "None. `requests --all` also shows those that have ended.";
+    let none = "None. `requests --all` also shows requests that have ended.";
     Ok(Reply::said(table(app, "Requests", &found, none).await?))
 }
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let id = named(app, caller, line).await?;
     let view = app.view_for(&caller.who, id, caller.now).await?.ok_or(Refusal::NoSuchRequest)?;
     let labels = app.labels(&view.request.plan.target.cluster);
     Ok(Reply::said(draw::details(&view, &labels, caller.now)))
 }
 
-pub async fn history(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn history(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let target = target(line)?;
     let access = Access::describe(&target);
     app.may_query(&caller.who, &access, caller.now)?;
     let filter = RequestFilter { targets: vec![target.key()], limit: MOST, ..RequestFilter::default() };
     let found = app.requests_for(&caller.who, filter, caller.now).await?.rows;
     let card =
-        table(app, &format!("History of {target}"), &found, "There were no requests for it yet.").await?;
+        table(app, &format!("History of {target}"), &found, "There are no requests for this workload yet.")
+            .await?;
     Ok(Reply::said(Card { guard: access.into(), ..card }))
 }
 

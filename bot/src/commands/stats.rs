@@ -1,14 +1,14 @@
 //! The command `stats` shows how incidents ended and how successful each rule was.
 
 use super::grammar::OwnLine;
-use super::reply::{Answer, Caller, Reply};
+use super::reply::{Caller, CommandResult, Reply};
 use crate::access::guard::Guard;
 use crate::app::App;
 use crate::cards::{Card, Table, Tone, draw};
 use jiff::SignedDuration;
 use ledger::{Refusal, RuleFigures};
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     if !app.may_read_everything(&caller.who, caller.now) {
         let reason = "These figures cover all clusters, and policy does not let you read all of them.".into();
         return Ok(Reply::Refused(Refusal::Policy { reason }));

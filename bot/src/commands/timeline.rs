@@ -2,7 +2,7 @@
 
 use super::grammar::OwnLine;
 use super::line::target;
-use super::reply::{Answer, Caller, Reply};
+use super::reply::{Caller, CommandResult, Reply};
 use super::versions::may_read;
 use crate::access::Guard;
 use crate::app::App;
@@ -11,7 +11,7 @@ use crate::timeline::{Moment, TimelineSubject};
 use actions::policy::Access;
 use jiff::SignedDuration;
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let target = target(line)?;
     may_read(app, caller, &target).await?;
     let since = line.matches.get_one::<SignedDuration>("since").copied().unwrap_or_default();
@@ -24,7 +24,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
     let own = Guard::from(Access::describe(&target));
     Ok(Reply::said(Card {
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
-        text: moments.is_empty().then(|| "Nothing happened in this time, as far as Petrel knows.".into()),
+        text: moments.is_empty().then(|| "Petrel recorded nothing in this period.".into()),
         guard: Guard::all(moments.iter().map(|moment| moment.guard.clone()).chain([own])),
         table: Table::new(&["when", "what", "by"], moments.iter().map(row), links),
         ..Card::titled(Tone::Neutral, format!("Timeline of {} {}", target.kind, target.name))

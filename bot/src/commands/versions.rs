@@ -2,7 +2,7 @@
 
 use super::grammar::OwnLine;
 use super::line::target;
-use super::reply::{Answer, Caller, Reply, Stop};
+use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::app::App;
 use crate::cards::{Card, Code, Table, Tone, draw};
 use actions::objects::diff;
@@ -11,7 +11,7 @@ use ledger::{ObjectVersion, Refusal, Request, RequestFilter, Target, VersionFilt
 
 const MOST: u32 = 30;
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let target = target(line)?;
     may_read(app, caller, &target).await?;
     let number = |name| line.matches.get_one::<u32>(name).copied();
@@ -40,7 +40,7 @@ async fn list(app: &App, caller: &Caller, target: &Target) -> Result<Card, Stop>
     let versions = app.ledger.versions(&VersionFilter::of(target, MOST)).await?;
     let title = format!("Versions of {} {}", target.kind, target.name);
     if versions.is_empty() {
-        let text = "Petrel has not seen its configuration. It keeps versions for 30 days.".to_string();
+        let text = "Petrel has no versions of this object. It keeps versions for 30 days.".to_string();
         return Ok(Card { text: Some(text), ..Card::titled(Tone::Neutral, title) });
     }
     let ids = Some(versions.iter().filter_map(|version| version.request).collect());
@@ -71,7 +71,7 @@ async fn compare(app: &App, target: &Target, old: u32, new: u32) -> Result<Card,
         (app.ledger.configuration(target, old).await?, app.ledger.configuration(target, new).await?);
     let words = format!("{} {}", target.kind, target.name);
     let Some(after) = after.filter(|_| before.is_some() || old + 1 == new) else {
-        let text = format!("`versions {}/{}` lists them.", target.kind.to_lowercase(), target.name);
+        let text = format!("`versions {}/{}` lists all versions.", target.kind.to_lowercase(), target.name);
         let title = format!("{words} does not have these versions");
         return Ok(Card { text: Some(text), ..Card::titled(Tone::Bad, title) });
     };

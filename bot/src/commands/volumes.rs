@@ -2,7 +2,7 @@
 
 use super::find::link;
 use super::grammar::{CLUSTER, NAMESPACE, OwnLine};
-use super::reply::{Answer, Caller, Reply};
+use super::reply::{Caller, CommandResult, Reply};
 use crate::access::Guard;
 use crate::access::inventory::access;
 use crate::app::App;
@@ -46,7 +46,7 @@ impl Volume<'_> {
     }
 }
 
-pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let (clusters, notes) = clusters(app, caller, line.text(CLUSTER)).await?;
     let filter = InventoryFilter {
         clusters: clusters.clone(),
@@ -145,7 +145,7 @@ fn card(all: Vec<Volume<'_>>, is_orphaned: bool, mut notes: Vec<String>, prices:
         count => format!("{count} volumes{what}, {cost} per month"),
     };
     if all.len() > MOST {
-        notes.insert(0, format!("The {MOST} most expensive ones"));
+        notes.insert(0, format!("Showing the {MOST} most expensive volumes"));
     }
     let shown = &all[..all.len().min(MOST)];
     let needs: BTreeSet<Access> = all.iter().flat_map(|one| [access(one.object), one.access()]).collect();

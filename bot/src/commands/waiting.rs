@@ -1,7 +1,7 @@
 //! The command `waiting` lists what needs the caller's attention, and their open requests. In a
 //! chat, `/petrel` alone does the same.
 
-use super::reply::{Answer, Caller, Reply};
+use super::reply::{Caller, CommandResult, Reply};
 use crate::access::needs::Needs;
 use crate::app::App;
 use crate::cards::{Card, Table, Tone, draw};
@@ -10,7 +10,7 @@ use ledger::{Request, RequestFilter, RequestState};
 
 const MOST: u32 = 50;
 
-pub async fn list(app: &App, caller: &Caller) -> Answer {
+pub async fn list(app: &App, caller: &Caller) -> CommandResult {
     let needs = app.needs(&caller.who, caller.now).await?;
     let filter = RequestFilter {
         states: RequestState::OPEN.to_vec(),

@@ -4,7 +4,7 @@
 use super::grammar::OwnLine;
 use super::incidents::named;
 use super::people::identities;
-use super::reply::{Answer, Caller, Reply};
+use super::reply::{Caller, CommandResult, Reply};
 use crate::app::App;
 use crate::cards::{Card, Tone, draw};
 use ledger::{Investigation, Refusal};
@@ -12,7 +12,7 @@ use ledger::{Investigation, Refusal};
 /// Maximum number of investigations per person and hour.
 const PER_HOUR: u32 = 10;
 
-pub async fn investigate(app: &App, caller: &Caller, line: &OwnLine) -> Answer {
+pub async fn investigate(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let incident = named(app, caller, line).await?;
     let link = Some(format!("/incidents/{incident}"));
     let Some(model) = &app.config.investigate else {

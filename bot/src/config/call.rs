@@ -8,23 +8,24 @@ use serde::Deserialize;
 use std::{path::PathBuf, time::Duration};
 
 #[derive(Clone, Debug)]
-pub struct Call {
-    /// Whether possible approvers get direct messages, and also requesters who did not use a chat.
+pub struct CallSettings {
+    /// Whether Petrel sends direct messages to possible approvers, and to requesters who did not
+    /// use a chat.
     pub direct_messages: bool,
     /// How long a request waits before the first group of approvers gets direct messages.
     pub approvers_after: Duration,
-    /// The time between the direct messages to one group and to the next.
+    /// The delay before the next group of approvers gets direct messages.
     pub next_group_after: Duration,
     /// How long a critical incident can remain unattended before Petrel pages people.
     pub incidents_after: Duration,
     /// The paging service. Without it, Petrel pages nobody.
-    pub pager: Option<Pager>,
+    pub pager: Option<PagerSettings>,
     /// The on-call schedules, by the name of their `[[on_call]]` in the policy file.
     pub schedules: Vec<(String, Schedule)>,
 }
 
 #[derive(Clone, Debug)]
-pub enum Pager {
+pub enum PagerSettings {
     /// Events API v2 of PagerDuty.
     PagerDuty {
         /// The base URL without a trailing slash.
@@ -89,7 +90,7 @@ impl RawCall {
         }
     }
 
-    pub(super) fn resolve(self, from: Sources<'_>) -> Result<Call, String> {
+    pub(super) fn resolve(self, from: Sources<'_>) -> Result<CallSettings, String> {
         let minutes = |minutes: u64| Duration::from_secs(60 * minutes);
         let wait = |key: &str, given, usual| duration(&format!("[call] {key}"), given, usual, Duration::ZERO);
         let key = from.secret("[call]", "pagerduty_key", self.pagerduty_key_file, self.pagerduty_key_env)?;
@@ -98,13 +99,13 @@ impl RawCall {
             (Some(_), Some(_)) => return Err("[call] has both pagerduty_key and webhook; keep one".into()),
             (Some(key), None) => {
                 let url = api("[call]", self.pagerduty_url, "https://events.pagerduty.com")?;
-                Some(Pager::PagerDuty { url, key })
+                Some(PagerSettings::PagerDuty { url, key })
             }
-            (None, Some(address)) => Some(Pager::Webhook(web_address("[call] webhook", address)?)),
+            (None, Some(address)) => Some(PagerSettings::Webhook(web_address("[call] webhook", address)?)),
             (None, None) => None,
         };
         let schedules = self.schedules.into_iter().map(|schedule| schedule.resolve(from));
-        Ok(Call {
+        Ok(CallSettings {
             direct_messages: self.direct_messages.unwrap_or(true),
             approvers_after: wait("approvers_after", self.approvers_after, minutes(1))?,
             next_group_after: wait("next_group_after", self.next_group_after, minutes(5))?,
@@ -165,7 +166,7 @@ fn web_address(what: &str, address: SecretString) -> Result<SecretString, String
 mod tests {
     use super::*;
 
-    fn read(text: &str) -> Result<Call, String> {
+    fn read(text: &str) -> Result<CallSettings, String> {
         let env = |name: &str| match name {
             "KEY" => Some("0123456789abcdef0123456789abcdef".to_string()),
             "ADDRESS" => Some("https://calendar.example.org/secret.ics".to_string()),
@@ -185,8 +186,11 @@ mod tests {
 
     #[test]
     fn people_are_paged_at_one_address() {
-        assert!(matches!(read("pagerduty_key_env = 'KEY'").unwrap().pager, Some(Pager::PagerDuty { .. })));
-        assert!(matches!(read("webhook_env = 'ADDRESS'").unwrap().pager, Some(Pager::Webhook(_))));
+        assert!(matches!(
+            read("pagerduty_key_env = 'KEY'").unwrap().pager,
+            Some(PagerSettings::PagerDuty { .. })
+        ));
+        assert!(matches!(read("webhook_env = 'ADDRESS'").unwrap().pager, Some(PagerSettings::Webhook(_))));
         assert!(read("pagerduty_key_env = 'KEY'\nwebhook_env = 'ADDRESS'").unwrap_err().contains("keep one"));
         let wrong = read("webhook_env = 'KEY'").unwrap_err();
         assert!(wrong.contains("https://") && !wrong.contains("0123"), "{wrong}");

@@ -2,7 +2,7 @@
 //! `[[agent]]`.
 
 use super::{secret::Sources, slack::is_loopback, value::is_name};
-use actions::webhook::Receiver;
+use actions::webhook::WebhookAddress;
 use reqwest::Url;
 use secrecy::SecretString;
 use serde::Deserialize;
@@ -26,7 +26,7 @@ pub struct Oidc {
 #[derive(Clone, Debug)]
 pub struct AuditStream {
     /// The receiver's URL, with `https://`, `syslog+tls://` or `syslog+tcp://`.
-    pub to: Receiver,
+    pub to: WebhookAddress,
     /// The key that signs messages over HTTP.
     pub secret: Option<SecretString>,
 }
@@ -34,7 +34,7 @@ pub struct AuditStream {
 /// An HTTP service that can refuse plans.
 #[derive(Clone, Debug)]
 pub struct ComplianceCheck {
-    pub to: Receiver,
+    pub to: WebhookAddress,
     pub secret: SecretString,
     /// Clusters whose plans are accepted if the service does not respond.
     pub optional_in: Vec<String>,
@@ -45,19 +45,19 @@ pub struct ComplianceCheck {
 pub struct AiAgent {
     pub name: String,
     pub token: SecretString,
-    pub budget: Budget,
+    pub budget: AgentLimits,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Budget {
+pub struct AgentLimits {
     pub requests_per_hour: u32,
     /// The limit per replica for queries and plans.
     pub reads_per_minute: u32,
 }
 
-impl Default for Budget {
-    fn default() -> Budget {
-        Budget { requests_per_hour: 20, reads_per_minute: 60 }
+impl Default for AgentLimits {
+    fn default() -> AgentLimits {
+        AgentLimits { requests_per_hour: 20, reads_per_minute: 60 }
     }
 }
 
@@ -117,15 +117,17 @@ impl RawReceiver {
         from.secret(table, "secret", self.secret_file.take(), self.secret_env.take())
     }
 
-    fn to(self, base: &Path) -> Receiver {
-        Receiver { url: self.url, ca_file: self.ca_file.map(|file| base.join(file)) }
+    fn to(self, base: &Path) -> WebhookAddress {
+        WebhookAddress { url: self.url, ca_file: self.ca_file.map(|file| base.join(file)) }
     }
 
     pub(super) fn audit_stream(mut self, from: Sources<'_>) -> Result<AuditStream, String> {
         let secret = self.secret("[audit_stream]", from)?;
         let url = Url::parse(&self.url).ok().filter(|url| url.has_host());
         match (url.as_ref().map(Url::scheme), &secret) {
-            _ if self.optional_in.is_some() => Err("[audit_stream] has no optional_in".into()),
+            _ if self.optional_in.is_some() => {
+                Err("[audit_stream] does not support optional_in; remove it".into())
+            }
             (Some("https" | "http"), Some(_)) | (Some("syslog+tls" | "syslog+tcp"), None) => {
                 Ok(AuditStream { to: self.to(from.base), secret })
             }
@@ -156,8 +158,8 @@ impl RawReceiver {
 
 impl RawAgent {
     pub(super) fn resolve(self, token: SecretString) -> AiAgent {
-        let Budget { requests_per_hour, reads_per_minute } = Budget::default();
-        let budget = Budget {
+        let AgentLimits { requests_per_hour, reads_per_minute } = AgentLimits::default();
+        let budget = AgentLimits {
             requests_per_hour: self.requests_per_hour.unwrap_or(requests_per_hour),
             reads_per_minute: self.reads_per_minute.unwrap_or(reads_per_minute),
         };

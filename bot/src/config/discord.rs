@@ -17,7 +17,7 @@ pub struct DiscordConfig {
     /// Petrel uses only the gateway.
     pub public_key: Option<VerifyingKey>,
     /// The guilds in which `/petrel` is registered. Without guilds, it is registered globally.
-    /// Petrel also searches their identities for the sender of a direct message.
+    /// Petrel also looks up the sender of a direct message among the identities of these guilds.
     pub guilds: Vec<String>,
     /// The base URL of the REST API with its version, without a trailing slash.
     pub api_url: String,

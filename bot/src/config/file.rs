@@ -11,7 +11,9 @@ use super::{
     room::Room,
     sandbox, schedule,
     secret::Sources,
-    settings::{ApiToken, Audit, Config, ConsolePerson, Database, DatabaseSource, Runner, Server},
+    settings::{
+        ApiToken, Audit, Config, ConsolePerson, Database, DatabaseSource, RunnerSettings, ServerSettings,
+    },
     slack,
     telemetry::Telemetry,
     value::{TOKEN_CHARS, duration, unique},
@@ -82,7 +84,7 @@ pub(super) struct RawConfig {
     #[serde(default, rename = "chart")]
     charts: Vec<helm::Source>,
     #[serde(default)]
-    runner: Runner,
+    runner: RunnerSettings,
     #[serde(default)]
     sandbox: Sandbox,
 }
@@ -199,7 +201,7 @@ impl RawDatabase {
 }
 
 impl RawServer {
-    fn resolve(self) -> Result<Server, String> {
+    fn resolve(self) -> Result<ServerSettings, String> {
         let listen = self.listen.as_deref().unwrap_or("127.0.0.1:8420");
         let listen = listen.parse().map_err(|_| {
             format!("[server] listen = \"{listen}\" is not an address; write one such as 127.0.0.1:8420")
@@ -210,7 +212,7 @@ impl RawServer {
                 "[server] trusted_proxies: \"{wrong}\" is not an address or network; write one such as 10.0.0.0/8"
             )
         })?;
-        Ok(Server { listen, public_url, trusted_proxies })
+        Ok(ServerSettings { listen, public_url, trusted_proxies })
     }
 }
 
@@ -323,7 +325,9 @@ impl RawConfig {
             agents.iter().any(|(_, other)| other.expose_secret() == token.expose_secret())
         };
         if let Some((name, _)) = people.iter().chain(&api).find(|(_, token)| is_agents(token)) {
-            return Err(format!("an [[agent]] has the token of {name}, so it could vote; create another"));
+            return Err(format!(
+                "an [[agent]] has the token of {name}, so it could vote; give it a new token"
+            ));
         }
         Ok(Config {
             file: file.to_path_buf(),

@@ -66,7 +66,7 @@ impl LanguageModel {
             return Err(format!("{wrong} is not an amount of money"));
         }
         if self.tokens < LEAST_TOKENS || self.within < LEAST_TIME {
-            return Err(format!("needs tokens = {LEAST_TOKENS} and within = \"{LEAST_TIME:#}\" at least"));
+            return Err(format!("needs at least tokens = {LEAST_TOKENS} and within = \"{LEAST_TIME:#}\""));
         }
         Ok(())
     }

@@ -212,7 +212,7 @@ mod tests {
         assert_eq!(cluster.hosts[0].key_file, Some("/etc/petrel/id".into()));
         assert_eq!(cluster.endpoints[0].token_file, Some("/etc/petrel/es.token".into()));
         let root = parse(&format!("{LEAST}{}", tables.replace("user = \"petrel\"", "user = \"root\"")));
-        assert!(root.unwrap_err().contains("[[cluster.host]] of a: commands on hosts are unprivileged"));
+        assert!(root.unwrap_err().contains("[[cluster.host]] of a: commands on hosts must run unprivileged"));
     }
 
     #[test]

@@ -27,7 +27,7 @@ mod value;
 mod watch;
 
 pub use approvals::Callbacks;
-pub use company::{AiAgent, AuditStream, Budget, ComplianceCheck, Oidc};
+pub use company::{AgentLimits, AiAgent, AuditStream, ComplianceCheck, Oidc};
 pub use cost::Prices;
 pub use external::{ExternalMetrics, TlsFiles};
 pub use heal::{Heal, Intake, IntakeKind, Proof};
@@ -38,6 +38,8 @@ pub use operations::Operations;
 pub use proxies::TrustedProxies;
 pub use room::{Notice, Room};
 pub use schedule::Scheduled;
-pub use settings::{ApiToken, Audit, Config, ConsolePerson, Database, DatabaseSource, Runner, Server};
+pub use settings::{
+    ApiToken, Audit, Config, ConsolePerson, Database, DatabaseSource, RunnerSettings, ServerSettings,
+};
 pub use telemetry::Telemetry;
 pub use value::is_name;

@@ -24,7 +24,7 @@ pub struct Room {
     /// The commands that people may type or click in this room, or all commands if not set. `help`
     /// and other commands about Petrel itself are always allowed.
     pub commands: Option<BTreeSet<String>>,
-    /// The kinds of notices that Petrel posts here without a question from the room.
+    /// The kinds of notices that Petrel posts in this room on its own.
     #[serde(default = "default_notices")]
     pub notices: BTreeSet<Notice>,
     /// The clusters whose notices this room gets, or all clusters if not set.
@@ -93,7 +93,11 @@ impl Room {
             );
         }
         if self.groups.as_ref().is_some_and(BTreeSet::is_empty) {
-            return wrong("groups = [] means that nobody is in it; name groups of the policy file, or remove `groups` for everybody".into());
+            return wrong(
+                "groups = [] means that nobody is in the room; name groups of the policy file, or remove \
+                 `groups` for everybody"
+                    .into(),
+            );
         }
         let named = self.cluster.iter().chain(self.notice_clusters.iter().flatten());
         for cluster in named {

@@ -1,7 +1,7 @@
 //! `[[schedule]]`: commands that Petrel runs at fixed times.
 
 use super::value::duration;
-use crate::commands::grammar::{Context, Line, parse};
+use crate::commands::grammar::{Line, ParseContext, parse};
 use cron::Schedule;
 use jiff::SignedDuration;
 use ledger::{Actor, Place};
@@ -52,9 +52,9 @@ impl RawSchedule {
         })?;
         let jitter = duration("jitter", jitter, Duration::ZERO, Duration::ZERO).map_err(wrong)?;
         let wrong = |why: String| format!("[[schedule]] {name}: line = \"{line}\": {why}");
-        match parse(&line, &Context { clusters, ..Context::default() }) {
+        match parse(&line, &ParseContext { clusters, ..ParseContext::default() }) {
             Ok(Line::Ask(ask)) if ask.at.is_some() => {
-                return Err(wrong("the schedule says when it starts; remove --at".into()));
+                return Err(wrong("the schedule already sets the start time; remove --at".into()));
             }
             Ok(Line::Ask(ask)) if ask.break_glass => {
                 return Err(wrong("only people may use break-glass".into()));

@@ -2,7 +2,7 @@
 //! secrets.
 
 use super::approvals::Callbacks;
-use super::call::Call;
+use super::call::CallSettings;
 use super::company::{AiAgent, AuditStream, ComplianceCheck, Oidc};
 use super::cost::Prices;
 use super::discord::DiscordConfig;
@@ -27,7 +27,7 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 #[derive(Clone, Debug)]
 pub struct Config {
     pub file: PathBuf,
-    pub server: Server,
+    pub server: ServerSettings,
     pub database: Database,
     pub policy: PathBuf,
     /// The clusters at the start of the process. For the current ones, see
@@ -47,7 +47,7 @@ pub struct Config {
     pub intakes: Vec<Intake>,
     pub heal: Heal,
     pub investigate: Option<LanguageModel>,
-    pub call: Call,
+    pub call: CallSettings,
     /// The settings for checkpoints of the audit log. If not set, Petrel writes none.
     pub audit: Option<Audit>,
     pub audit_stream: Option<AuditStream>,
@@ -59,20 +59,20 @@ pub struct Config {
     pub external_metrics: Vec<ExternalMetrics>,
     /// The settings for `Operation` objects. If not set, Petrel ignores these objects.
     pub operations: Option<Operations>,
-    /// `[watch]`: when a wrong forecast makes Petrel request the undo of a proposed change.
+    /// `[watch]`: the limits above which Petrel requests the rollback of an applied proposal.
     pub watch: forecast::capacity::watch::Bounds,
     /// `[[git]]`: the repositories in which Petrel may open pull requests.
     pub git: Vec<actions::git::GitConfig>,
     /// `[cost]`: the prices of cores, memory, GPUs and disks.
     pub prices: Prices,
-    pub runner: Runner,
+    pub runner: RunnerSettings,
     /// The limits for commands that healing rules execute.
     pub sandbox: ::sandbox::Sandbox,
 }
 
 /// `[server]`: the HTTP server for the console, the API and webhooks.
 #[derive(Clone, Debug)]
-pub struct Server {
+pub struct ServerSettings {
     pub listen: SocketAddr,
     /// The base URL for links, such as `https://petrel.example.org`. If not set, links use
     /// `http://` and `listen`.
@@ -133,7 +133,7 @@ pub struct Audit {
 /// `[runner]`: how this replica executes approved requests.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Runner {
+pub struct RunnerSettings {
     /// Maximum number of parallel runs. With 0, this replica runs no requests.
     pub concurrency: usize,
     /// Another replica takes over a run if its worker has not responded for this long.
@@ -144,19 +144,23 @@ pub struct Runner {
     pub stable_for: Duration,
 }
 
-impl Default for Runner {
-    fn default() -> Runner {
-        Runner { concurrency: 8, lease: Duration::from_secs(15), stable_for: Duration::from_secs(15) }
+impl Default for RunnerSettings {
+    fn default() -> RunnerSettings {
+        RunnerSettings { concurrency: 8, lease: Duration::from_secs(15), stable_for: Duration::from_secs(15) }
     }
 }
 
-impl Runner {
-    pub(super) fn check(self) -> Result<Runner, String> {
+impl RunnerSettings {
+    pub(super) fn check(self) -> Result<RunnerSettings, String> {
         match self {
-            Runner { concurrency: 257.., .. } => Err("[runner] concurrency must be at most 256".into()),
-            Runner { lease, .. } if lease.as_secs() == 0 => Err("[runner] lease must be at least 1 s".into()),
+            RunnerSettings { concurrency: 257.., .. } => {
+                Err("[runner] concurrency must be at most 256".into())
+            }
+            RunnerSettings { lease, .. } if lease.as_secs() == 0 => {
+                Err("[runner] lease must be at least 1 s".into())
+            }
             // A longer time could exceed the time limit of a verification.
-            Runner { stable_for, .. } if stable_for.as_secs() > 45 => {
+            RunnerSettings { stable_for, .. } if stable_for.as_secs() > 45 => {
                 Err("[runner] stable_for must be at most 45 s".into())
             }
             fine => Ok(fine),

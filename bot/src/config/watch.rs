@@ -1,4 +1,4 @@
-//! `[watch]`: when a wrong forecast makes Petrel request the rollback of a proposed change.
+//! `[watch]`: the limits above which Petrel requests the rollback of an applied proposal.
 
 use super::value::duration;
 use forecast::capacity::watch::Bounds;

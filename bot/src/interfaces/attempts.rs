@@ -1,6 +1,6 @@
-//! Remembers failed attempts to post a card, if they certainly posted nothing. After any other
-//! attempt, Petrel searches the room for the message before it posts again. A restart clears this
-//! memory, so Petrel then searches every room.
+//! Remembers which attempts to post a card certainly posted nothing. Retries of these attempts need
+//! not search the room for an existing message. The records are in memory, so after a restart every
+//! retry searches.
 
 use ledger::{CardId, Delivery, Place};
 use std::collections::HashMap;

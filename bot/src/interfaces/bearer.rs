@@ -42,8 +42,8 @@ pub fn session_id(secret: &str) -> String {
     hex::encode(Sha256::digest(secret))
 }
 
-/// Returns the id of a browser's session from its secret. Its format differs from a terminal's
-/// session.
+/// Returns the id of a browser's session from its secret. The id never equals that of a terminal's
+/// session with the same secret.
 pub fn browser_id(secret: &str) -> String {
     format!("browser {}", session_id(secret))
 }

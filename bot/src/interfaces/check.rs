@@ -2,18 +2,18 @@
 
 /// One result of `petrel check`: the checked part, its state, and how to fix a problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Checked {
+pub enum CheckLine {
     Good {
         what: String,
         text: String,
     },
-    /// The part works, but with a possible disadvantage.
+    /// The checked part works, but may cause problems.
     Warning {
         what: String,
         text: String,
         fix: String,
     },
-    /// The part does not work.
+    /// The checked part does not work.
     Bad {
         what: String,
         text: String,
@@ -21,16 +21,16 @@ pub enum Checked {
     },
 }
 
-impl Checked {
-    pub fn good(what: &str, text: String) -> Checked {
-        Checked::Good { what: what.into(), text }
+impl CheckLine {
+    pub fn good(what: &str, text: String) -> CheckLine {
+        CheckLine::Good { what: what.into(), text }
     }
 
-    pub fn warning(what: &str, text: String, fix: &str) -> Checked {
-        Checked::Warning { what: what.into(), text, fix: fix.into() }
+    pub fn warning(what: &str, text: String, fix: &str) -> CheckLine {
+        CheckLine::Warning { what: what.into(), text, fix: fix.into() }
     }
 
-    pub fn bad(what: &str, text: String, fix: &str) -> Checked {
-        Checked::Bad { what: what.into(), text, fix: fix.into() }
+    pub fn bad(what: &str, text: String, fix: &str) -> CheckLine {
+        CheckLine::Bad { what: what.into(), text, fix: fix.into() }
     }
 }

@@ -16,7 +16,7 @@ pub struct ForecastOptions {
 }
 
 impl ForecastOptions {
-    pub const QUANTILE: &str = "quantile is a share from 0.5 to 0.999";
+    pub const QUANTILE: &str = "quantile must be from 0.5 to 0.999";
 
     /// Checks the options and applies the defaults. The error text names the allowed values.
     pub fn new(
@@ -27,7 +27,7 @@ impl ForecastOptions {
         let ahead = ahead.unwrap_or("10m").parse::<SignedDuration>().ok();
         let ahead = ahead.and_then(|ahead| Duration::try_from(ahead).ok());
         let within = Duration::from_secs(60)..=Duration::from_secs(24 * 3600);
-        let ahead = ahead.filter(|ahead| within.contains(ahead)).ok_or("ahead is a time from 1m to 24h")?;
+        let ahead = ahead.filter(|ahead| within.contains(ahead)).ok_or("ahead must be from 1m to 24h")?;
         let quantile = quantile.unwrap_or(0.9);
         if !(0.5..=0.999).contains(&quantile) {
             return Err(ForecastOptions::QUANTILE);

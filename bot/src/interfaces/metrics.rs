@@ -20,7 +20,10 @@ pub fn router() -> Router<App> {
 
 /// Serves `/metrics` on a separate port until Petrel stops.
 pub async fn serve(app: App, listener: TcpListener) {
-    let rules = server::Rules { limits: server::Limits::of_process(), ..server::Rules::default() };
+    let rules = server::ServerLimits {
+        limits: server::ConnectionLimits::of_process(),
+        ..server::ServerLimits::default()
+    };
     let stop = app.stop.clone();
     server::serve(listener, rules, router().with_state(app), stop).await;
 }

@@ -33,7 +33,7 @@ pub trait ChatPlatform: Send + Sync {
 pub struct Undelivered {
     /// The reason for the log and the console. Tells people what to do if they must act.
     pub why: String,
-    /// The pause for this room. If empty, the outbox chooses the delay.
+    /// The delay before the next delivery to this room. If `None`, the outbox chooses the delay.
     pub after: Option<Duration>,
     pub kind: FailureKind,
 }
@@ -103,8 +103,8 @@ impl ChatPlatform for ConsoleRooms {
         card: &'a Card,
     ) -> BoxFuture<'a, Result<String, Undelivered>> {
         Box::pin(async move {
-            // Remove a secret, because the database must not store it. The person's page has shown
-            // it.
+            // Do not store a card that contains a secret. The person's page has already shown the
+            // secret once.
             let shown = if card.once { &draw::shown_once() } else { card };
             let posted = self.0.room_card(delivery, &draw::json(shown), jiff::Timestamp::now()).await;
             posted.map(|id| id.to_string()).map_err(Undelivered::later)

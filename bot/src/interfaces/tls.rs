@@ -61,7 +61,7 @@ pub fn tls(files: &TlsFiles) -> Result<ServerConfig, TlsFault> {
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFault> {
     let read = CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let all = read.map_err(|error| unusable(file, error))?;
-    if all.is_empty() { Err(unusable(file, "it holds no certificate")) } else { Ok(all) }
+    if all.is_empty() { Err(unusable(file, "the file contains no certificate")) } else { Ok(all) }
 }
 
 fn unusable(file: &Path, why: impl ToString) -> TlsFault {
@@ -70,7 +70,7 @@ fn unusable(file: &Path, why: impl ToString) -> TlsFault {
 
 /// The client of a connection.
 #[derive(Clone, Debug)]
-pub struct Caller {
+pub struct TlsPeer {
     /// The common name of the client's certificate, if it has one.
     pub name: Option<String>,
 }
@@ -89,13 +89,13 @@ impl Greeter {
     }
 
     /// Performs the TLS handshake. Returns `None` if it fails or takes too long.
-    pub async fn greet(self, stream: TcpStream, from: SocketAddr) -> Option<(TlsStream<TcpStream>, Caller)> {
+    pub async fn greet(self, stream: TcpStream, from: SocketAddr) -> Option<(TlsStream<TcpStream>, TlsPeer)> {
         let acceptor = TlsAcceptor::from(self.0.load_full());
         match tokio::time::timeout(HELLO, acceptor.accept(stream)).await {
             Ok(Ok(stream)) => {
                 let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
                 let name = certificate.and_then(|certificate| common_name(certificate));
-                Some((stream, Caller { name }))
+                Some((stream, TlsPeer { name }))
             }
             Ok(Err(error)) => {
                 tracing::info!(%error, %from, "a TLS connection from a cluster was refused");

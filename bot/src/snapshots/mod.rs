@@ -7,7 +7,7 @@ pub use capacity::RunsOut;
 use crate::cache::Cache;
 use actions::cluster::{Cluster, Health, KubernetesUser};
 use actions::helm::{self, Revision};
-use actions::schema::{Known, Schemas, api_versions};
+use actions::schema::{Schemas, SchemasByVersion, api_versions};
 use futures::future::join_all;
 use std::{sync::Arc, time::Duration};
 
@@ -23,20 +23,20 @@ const CAPACITY_FRESH: Duration = Duration::from_secs(600);
 
 /// A cluster, and the user whom Petrel impersonates there. Different users may see different
 /// objects.
-type Key = (String, Option<KubernetesUser>);
+type SnapshotKey = (String, Option<KubernetesUser>);
 
 /// The cached state. Each function waits for a cluster no longer than `patience`, and returns
 /// `None` if there is no answer yet.
 #[derive(Clone, Default)]
 pub struct Snapshots {
-    health: Cache<Key, Health>,
+    health: Cache<SnapshotKey, Health>,
     /// Whether the user may list objects, by kind and namespace.
-    rights: Cache<(Key, String, Option<String>), bool>,
-    capacity: Cache<Key, Arc<Vec<RunsOut>>>,
-    releases: Cache<Key, Result<Arc<Vec<Revision>>, String>>,
-    api_versions: Cache<Key, Option<Arc<Vec<String>>>>,
+    rights: Cache<(SnapshotKey, String, Option<String>), bool>,
+    capacity: Cache<SnapshotKey, Arc<Vec<RunsOut>>>,
+    releases: Cache<SnapshotKey, Result<Arc<Vec<Revision>>, String>>,
+    api_versions: Cache<SnapshotKey, Option<Arc<Vec<String>>>>,
     /// The schemas of manifests, by API version.
-    schemas: Cache<(Key, String), Option<Arc<Schemas>>>,
+    schemas: Cache<(SnapshotKey, String), Option<Arc<Schemas>>>,
 }
 
 impl Snapshots {
@@ -87,7 +87,7 @@ impl Snapshots {
         cluster: &Cluster,
         file: &str,
         patience: Duration,
-    ) -> Option<(Known, Arc<Vec<String>>)> {
+    ) -> Option<(SchemasByVersion, Arc<Vec<String>>)> {
         let asked = cluster.clone();
         let read = async move { asked.api_versions().await.ok().map(Arc::new) };
         let served = self.api_versions.get(key(cluster), SCHEMAS_FRESH, patience, read).await??;
@@ -105,6 +105,6 @@ impl Snapshots {
     }
 }
 
-fn key(cluster: &Cluster) -> Key {
+fn key(cluster: &Cluster) -> SnapshotKey {
     (cluster.name().to_string(), cluster.user().cloned())
 }

@@ -28,7 +28,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 /// Maximum size of a batch in bytes, unless its first entry alone is larger.
 const BATCH_BYTES: usize = 512 * 1024;
 
-enum Receiver {
+enum AuditSink {
     Http(Webhook),
     Syslog { host: String, port: u16, tls: Option<TlsConnector> },
 }
@@ -90,7 +90,7 @@ async fn send_next(
     batch.truncate(count);
     let Some(last) = batch.last() else { return Ok(None) };
     // Open a new connection for each batch, so that changed certificates and addresses take effect.
-    let receiver = Receiver::new(stream).await?;
+    let receiver = AuditSink::new(stream).await?;
     let sent = tokio::time::timeout(WITHIN, receiver.send(&batch, &app.config.address("/"))).await;
     sent.map_err(|_| format!("the receiver took longer than {} s", WITHIN.as_secs()))??;
     *position = Some(last.seq);
@@ -98,28 +98,28 @@ async fn send_next(
     Ok(Some(after))
 }
 
-impl Receiver {
-    async fn new(stream: &AuditStream) -> Result<Receiver, String> {
+impl AuditSink {
+    async fn new(stream: &AuditStream) -> Result<AuditSink, String> {
         if let Some(secret) = &stream.secret {
-            return Ok(Receiver::Http(Webhook::new(&stream.to, secret.expose_secret()).await?));
+            return Ok(AuditSink::Http(Webhook::new(&stream.to, secret.expose_secret()).await?));
         }
         let url = Url::parse(&stream.to.url).map_err(|error| error.to_string())?;
         let is_tls = url.scheme() == "syslog+tls";
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_string();
         let tls = if is_tls { Some(tls(stream)?) } else { None };
         // The default ports come from RFC 5425 and RFC 6587.
-        Ok(Receiver::Syslog { host, port: url.port().unwrap_or(if is_tls { 6514 } else { 601 }), tls })
+        Ok(AuditSink::Syslog { host, port: url.port().unwrap_or(if is_tls { 6514 } else { 601 }), tls })
     }
 
     /// Sends a batch, and returns after the receiver has accepted it.
     async fn send(&self, batch: &[Sealed], source: &str) -> Result<(), String> {
         match self {
-            Receiver::Http(webhook) => {
+            AuditSink::Http(webhook) => {
                 let events: Vec<String> = batch.iter().map(|entry| cloud_event(entry, source)).collect();
                 let body = format!("[{}]", events.join(","));
                 webhook.post("application/cloudevents-batch+json", body).await.map(|_| ())
             }
-            Receiver::Syslog { host, port, tls } => {
+            AuditSink::Syslog { host, port, tls } => {
                 let text: String = batch.iter().map(syslog).collect();
                 let sent = async {
                     let stream = TcpStream::connect((host.as_str(), *port)).await?;

@@ -13,7 +13,7 @@ use serde_json::json;
 use std::{collections::HashSet, time::Duration};
 
 const EVERY: Duration = Duration::from_secs(2);
-/// Maximum time during which Petrel retries to post a decision.
+/// How long Petrel keeps trying to post a decision.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
 /// The kind of the audit log entry for a decision that a pipeline has accepted.
 const POSTED: &str = "callback.posted";

@@ -28,7 +28,7 @@ use ledger::{
 use serde_json::json;
 use std::time::Duration;
 
-/// Duration of a process's claim on an event, for `Ledger::receive`. No command takes that long.
+/// Duration of a process's claim on an event, for `Ledger::receive`. Longer than any command takes.
 pub const LEASE: Duration = Duration::from_secs(60);
 
 /// Petrel tells the person to wait if a command takes longer than this.
@@ -113,7 +113,7 @@ pub async fn work(app: App) {
 }
 
 async fn rescue(app: &App, inbound: &Inbound) -> Result<(), LedgerError> {
-    // Show the command in the console's room, because the process may have died before it did.
+    // Show the command in the console room, because the dead process may not have shown it.
     if let ChatEvent::Line { text } = &inbound.event
         && inbound.place.platform() == "console"
     {

@@ -8,14 +8,16 @@ use actions::cluster::Cluster;
 use chrono::{DateTime, TimeDelta, Utc};
 use cron::Schedule;
 use futures::StreamExt;
-use heal::inspection::{Checked, InspectionError, Selection, StoredFinding, end_removed, inspect, latest};
+use heal::inspection::{
+    CheckResult, InspectionError, Selection, StoredFinding, end_removed, inspect, latest,
+};
 use jiff::Timestamp;
 use ledger::{LedgerError, Ticker};
 use std::{collections::HashMap, time::Duration};
 use tokio::sync::Semaphore;
 
 const EVERY: Duration = Duration::from_secs(1);
-/// Maximum delay of a scheduled inspection that no replica could start on time.
+/// How late a missed scheduled inspection may still start.
 const GRACE: TimeDelta = TimeDelta::hours(1);
 /// Maximum number of clusters that a process inspects at the same time. An inspection reads all
 /// objects of a cluster.
@@ -23,7 +25,7 @@ const AT_ONCE: usize = 4;
 static TURNS: Semaphore = Semaphore::const_new(AT_ONCE);
 
 /// The time of the last run, by inspection and cluster.
-type Done = HashMap<(String, String), DateTime<Utc>>;
+type LastRuns = HashMap<(String, String), DateTime<Utc>>;
 
 pub async fn work(app: App) {
     app.ledger.alone("inspection", &app.worker, app.stop.cancelled(), |_| run_when_due(&app)).await;
@@ -33,7 +35,7 @@ async fn run_when_due(app: &App) {
     if let Err(error) = end_removed(&app.healer, Timestamp::now()).await {
         tracing::warn!(%error, "could not end the findings of clusters that are no longer configured");
     }
-    let mut done = Done::new();
+    let mut done = LastRuns::new();
     let mut ticker = Ticker::new(EVERY, &app.stop);
     while ticker.next().await {
         let due = match due(app, &mut done, Utc::now()).await {
@@ -59,7 +61,7 @@ async fn run_when_due(app: &App) {
 /// Returns the inspections that are due, and marks them as done in `done`.
 async fn due(
     app: &App,
-    done: &mut Done,
+    done: &mut LastRuns,
     now: DateTime<Utc>,
 ) -> Result<Vec<(Cluster, Selection)>, LedgerError> {
     let mut due = Vec::new();
@@ -100,11 +102,11 @@ async fn run_and_tell(
     let results = run(app, cluster, selection, now).await?;
     let accepted = app.ledger.accepted_findings(name, now).await?;
     let is_open = |one: &StoredFinding| accepted.iter().all(|accepted| accepted.finding != one.id);
-    let results: Vec<Checked> = results.into_iter().map(|one| one.only(is_open)).collect();
+    let results: Vec<CheckResult> = results.into_iter().map(|one| one.only(is_open)).collect();
     let Some(news) = inspection::news(name, &results) else { return Ok(()) };
     let mut card = Card { cluster: Some(draw::badge(name, cluster.labels())), ..news };
     if cluster.impersonates() {
-        // Post no details: only the cluster can decide who may read them, and it knows no rooms.
+        // Omit the details: the cluster authorizes single users, and cannot decide for a room.
         (card.fields, card.buttons) = (Vec::new(), Vec::new());
     }
     for place in app.config.hearing(Notice::Inspections, name) {
@@ -119,7 +121,7 @@ pub async fn run(
     cluster: &Cluster,
     selection: &Selection,
     now: Timestamp,
-) -> Result<Vec<Checked>, InspectionError> {
+) -> Result<Vec<CheckResult>, InspectionError> {
     // Ignore the error of a closed semaphore. Petrel never closes this one.
     let _turn = TURNS.acquire().await;
     let results = inspect(&app.healer, cluster, selection, now).await?;

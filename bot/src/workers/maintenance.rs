@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// Interval between queries, in case a database notification was lost.
 const POLL: Duration = Duration::from_secs(2);
-/// Database notifications within this time cause a single query.
+/// Delay that batches database notifications into a single query.
 const GATHER: Duration = Duration::from_millis(200);
 
 pub async fn work(app: App) {

@@ -9,7 +9,7 @@ use ledger::{Ask, Decision, LedgerError, Related, Request, RequestId, RequestSta
 use std::{collections::HashSet, time::Duration};
 
 const EVERY: Duration = Duration::from_secs(2);
-/// Petrel makes no request for the next cluster if the change ended longer ago than this.
+/// Maximum time after the end of a change in which Petrel still requests it on the next cluster.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
 
 pub async fn work(app: App) {
@@ -64,15 +64,16 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
 
 /// Returns the same request for the first cluster in `then`. The remaining clusters stay in `then`.
 fn next(ask: &Ask, key: &str) -> Option<Ask> {
-    let then = ask.parameters["then"].as_str()?;
+    let definition = catalogue::action(&ask.action)?.definition();
+    let (parameter, then) = definition.given(catalogue::Kind::NextClusters, &ask.parameters)?;
     let (cluster, rest) = then.split_once(',').unwrap_or((then, ""));
     let target = Target { cluster: cluster.trim().into(), uid: None, ..ask.target.clone() };
     let mut parameters = ask.parameters.clone();
     match rest {
-        "" => drop(parameters.as_object_mut()?.remove("then")),
-        rest => parameters["then"] = rest.into(),
+        "" => drop(parameters.as_object_mut()?.remove(&parameter.key())),
+        rest => parameters[parameter.key()] = rest.into(),
     }
-    let line = catalogue::action(&ask.action)?.definition().line(&target, &parameters);
+    let line = definition.line(&target, &parameters);
     let line = if ask.break_glass { format!("break-glass {line}") } else { line };
     Some(Ask { key: key.into(), line, parameters, target, not_before: None, ..ask.clone() })
 }

@@ -17,7 +17,7 @@ use uuid::Uuid;
 /// Duration of a worker's claim on a notice. Then another replica takes over.
 const LEASE: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_secs(1);
-/// Database notifications within this time cause a single query.
+/// Delay that batches database notifications into a single query.
 const GATHER: Duration = Duration::from_millis(50);
 const BATCH: u32 = 32;
 /// A request needs no separate message if its incident is younger than this.
@@ -72,7 +72,8 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
             places = app.config.hearing(Notice::Approvals, cluster).chain(&request.ask.place).collect();
             let shown = app.ledger.shown_in(request.id.0).await?;
             for place in places {
-                // The request's card has the buttons. If a room has it already, add a line.
+                // Post only a short line if the room already has the request's card, which has the
+                // buttons.
                 if shown.contains(&(place.clone(), None)) {
                     app.ledger.say(&format!("{key}:{place}"), place, None, &card).await?;
                 } else {
@@ -82,7 +83,7 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
             tell_approvers(app, &view, &key, &question).await?;
             tell_requester(app, request, &key, question).await?;
         }
-        // The database writes no such notices for requests.
+        // Requests never cause notices of these kinds.
         Notice::Incidents | Notice::Inspections => {}
         Notice::Result if !is_awaited(app, &view).await? => {}
         Notice::Result => {

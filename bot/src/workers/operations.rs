@@ -100,7 +100,9 @@ async fn follow(app: &App, operation: &Operation, is_deleted: bool) -> Result<Va
     let (key, now) = (format!("{actor}:{id}"), Timestamp::now());
     let request = match app.ledger.request_by_key(&key).await? {
         Some(request) => request,
-        None if is_deleted => return Ok(ended("Cancelled", "it was deleted before it became a request")),
+        None if is_deleted => {
+            return Ok(ended("Cancelled", "the Operation was deleted before it became a request"));
+        }
         None if !app.rates.admit(actor.as_str(), 1, PER_MINUTE, Instant::now()) => {
             bail!("{actor} may create {PER_MINUTE} Operations per minute")
         }

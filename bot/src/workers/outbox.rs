@@ -27,14 +27,14 @@ const LEASE: Duration = Duration::from_secs(10);
 /// Timeout of a delivery. Shorter than [`LEASE`], so that the delivery ends before its claim.
 const DEADLINE: Duration = Duration::from_secs(8);
 const POLL: Duration = Duration::from_secs(1);
-/// Database notifications within this time cause a single query. Every step of a run sends one, but
-/// most steps change no card of this platform.
+/// Delay that batches database notifications into a single query. Every step of a run sends a
+/// notification, but most steps change no card on this platform.
 const GATHER: Duration = Duration::from_millis(20);
 const PARALLEL: usize = 16;
-/// Maximum pause of a room in memory. If the platform demands a longer pause, it refuses the next
-/// delivery and the room pauses again.
+/// Maximum time that the worker pauses a room. If the platform demands a longer pause, it refuses
+/// the next delivery and the room pauses again.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// Petrel stops delivering a card after its delivery has failed for this time.
+/// Petrel gives up on a card after its delivery has kept failing for this long.
 const PATIENCE: Duration = Duration::from_secs(24 * 3600);
 /// Like [`PATIENCE`], for rooms that refuse every card until a person changes their settings.
 const PATIENCE_NEVER: Duration = Duration::from_secs(3600);
@@ -47,9 +47,9 @@ pub const NEWS: &str = "news:";
 pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
     let wakes = app.ledger.wakes();
     let mut ticker = Ticker::new(POLL, &app.stop).woken_by(wakes, |wake| *wake == Wake::Card, GATHER);
-    let mut rooms = Rooms::default();
+    let mut rooms = BusyRooms::default();
     let last_drawn = Arc::<LastDrawn>::default();
-    let mut tasks: JoinSet<Done> = JoinSet::new();
+    let mut tasks: JoinSet<FinishedDelivery> = JoinSet::new();
     loop {
         tokio::select! {
             goes_on = ticker.next() => if !goes_on { break },
@@ -72,7 +72,7 @@ pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
                 // A panic while drawing a card must not end the worker. The card's claim expires.
                 let deliver = deliver(&app, &*chat, &last_drawn, &delivery).instrument(span(&delivery));
                 let pause = AssertUnwindSafe(deliver).catch_unwind().await;
-                Done { place, pause: pause.unwrap_or_default() }
+                FinishedDelivery { place, pause: pause.unwrap_or_default() }
             });
         }
         ticker.wait(rooms.next_look(Instant::now()).map_or(POLL, |wait| wait.min(POLL)));
@@ -81,7 +81,7 @@ pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
     while tasks.join_next().await.is_some() {}
 }
 
-async fn claim(app: &App, chat: &dyn ChatPlatform, rooms: &Rooms, limit: usize) -> Vec<Delivery> {
+async fn claim(app: &App, chat: &dyn ChatPlatform, rooms: &BusyRooms, limit: usize) -> Vec<Delivery> {
     let at_once = chat.at_once();
     let take = Take { limit: limit as u32, per_room: at_once, except: rooms.closed(at_once, Instant::now()) };
     app.ledger.claim_deliveries(chat.platform(), &app.worker, LEASE, &take).await.unwrap_or_else(|error| {
@@ -90,7 +90,7 @@ async fn claim(app: &App, chat: &dyn ChatPlatform, rooms: &Rooms, limit: usize) 
     })
 }
 
-struct Done {
+struct FinishedDelivery {
     place: Place,
     /// The pause that the platform demands for this room.
     pause: Option<Duration>,
@@ -98,19 +98,19 @@ struct Done {
 
 /// The rooms with deliveries in progress, and the paused rooms.
 #[derive(Default)]
-struct Rooms {
+struct BusyRooms {
     busy: HashMap<Place, u32>,
     paused: HashMap<Place, Instant>,
-    /// The end of the pause `CARD_RESTS` after the last delivery. The card may then be due again.
+    /// When the pause `CARD_RESTS` after the last delivery ends. That card may then be due again.
     rested: Option<Instant>,
 }
 
-impl Rooms {
+impl BusyRooms {
     fn begin(&mut self, place: &Place) {
         *self.busy.entry(place.clone()).or_default() += 1;
     }
 
-    fn end(&mut self, Done { place, pause }: Done, now: Instant) {
+    fn end(&mut self, FinishedDelivery { place, pause }: FinishedDelivery, now: Instant) {
         self.rested = Some(now + CARD_RESTS);
         if let Some(count) = self.busy.get_mut(&place) {
             *count -= 1;
@@ -242,9 +242,8 @@ async fn failed(app: &App, delivery: &Delivery, undelivered: Undelivered) -> Res
     Ok(())
 }
 
-/// Sends a message about a request to the requester directly if the room of the request cannot
-/// receive it. This happens if somebody types `/petrel` in a channel or conversation without the
-/// app. A second call does nothing.
+/// Sends a message directly to the requester if the room of the request cannot receive it. This
+/// happens if somebody types `/petrel` in a conversation that the app has not joined. Idempotent.
 async fn tell_requester(app: &App, delivery: &Delivery) -> Result<(), LedgerError> {
     let (Some(key), CardSubject::Said(card), None) = (&delivery.key, &delivery.subject, &delivery.only_for)
     else {
@@ -278,7 +277,7 @@ async fn draw_card(app: &App, delivery: &Delivery) -> Result<Card, String> {
     }?;
     match (&delivery.only_for, &delivery.subject) {
         (None, _) => Ok(app.card_in(&delivery.place, card, Timestamp::now())),
-        // Petrel made this card for that person.
+        // A stored card was drawn for its recipient, so it needs no filtering.
         (Some(_), CardSubject::Said(_)) => Ok(card),
         (Some(actor), _) => personal(app, actor, card).await,
     }
@@ -333,13 +332,13 @@ mod tests {
     fn nothing_is_claimed_for_a_room_that_is_full_or_paused() {
         let (now, second) = (Instant::now(), Duration::from_secs(1));
         let [a, b] = ["slack:T1:A", "slack:T1:B"].map(|place| Place(place.into()));
-        let mut rooms = Rooms::default();
+        let mut rooms = BusyRooms::default();
         rooms.begin(&a);
         assert_eq!(rooms.closed(1, now), std::slice::from_ref(&a));
         assert!(rooms.closed(2, now).is_empty());
         rooms.begin(&b);
-        rooms.end(Done { place: a.clone(), pause: Some(second) }, now);
-        rooms.end(Done { place: b, pause: None }, now);
+        rooms.end(FinishedDelivery { place: a.clone(), pause: Some(second) }, now);
+        rooms.end(FinishedDelivery { place: b, pause: None }, now);
         assert_eq!(rooms.closed(1, now), [a]);
         assert!(rooms.closed(1, now + second).is_empty());
     }
@@ -347,9 +346,9 @@ mod tests {
     #[test]
     fn the_worker_looks_again_when_a_card_has_rested_and_when_a_pause_ends() {
         let (now, second) = (Instant::now(), Duration::from_secs(1));
-        let mut rooms = Rooms::default();
+        let mut rooms = BusyRooms::default();
         assert_eq!(rooms.next_look(now), None);
-        rooms.end(Done { place: Place("slack:T1:A".into()), pause: Some(second) }, now);
+        rooms.end(FinishedDelivery { place: Place("slack:T1:A".into()), pause: Some(second) }, now);
         assert_eq!(rooms.next_look(now), Some(CARD_RESTS));
         assert_eq!(rooms.next_look(now + CARD_RESTS), Some(second - CARD_RESTS));
         assert_eq!(rooms.next_look(now + second), None);

@@ -30,7 +30,7 @@ pub async fn work(app: App) {
 
 /// Posts a message about errors in a file, once for all replicas.
 pub async fn tell(app: &App, what: &str, why: &str) -> Result<(), LedgerError> {
-    let text = "The old version stays in force, but Petrel will not start again with the new one. \
+    let text = "Petrel keeps using the old version, but cannot restart until you fix the errors. \
                 `petrel check` says what to correct.";
     let card = Card {
         text: Some(text.into()),

@@ -8,7 +8,7 @@
 use crate::app::App;
 use crate::cards::{Card, Tone, draw};
 use crate::commands::answer::answer_line;
-use crate::commands::grammar::{Context, Line, parse};
+use crate::commands::grammar::{Line, ParseContext, parse};
 use crate::commands::line::{guard, own_ask};
 use crate::commands::reply::Reply;
 use crate::config::Scheduled;
@@ -20,11 +20,10 @@ use ledger::{Actor, Decided, LedgerError, Related, Request, RequestFilter, Reque
 use std::{collections::HashMap, time::Duration};
 
 const EVERY: Duration = Duration::from_secs(5);
-/// Maximum delay of a command that no replica could run on time. Petrel runs only the newest missed
-/// command.
+/// How late a missed scheduled command may still run. Petrel runs only the newest missed command.
 const GRACE: TimeDelta = TimeDelta::minutes(30);
-/// During this time, Petrel does not repeat a request that somebody has denied or cancelled, and
-/// reuses the card of an expired request.
+/// How long Petrel does not repeat a denied or cancelled request, and reuses the card of an expired
+/// request.
 const REMEMBERED: SignedDuration = SignedDuration::from_hours(24);
 /// Maximum number of earlier requests for the same action and target that Petrel reads.
 const MOST: u32 = 20;
@@ -82,7 +81,7 @@ enum ScheduleAction<'a> {
     Skip(&'static str),
     /// Makes a new request.
     Ask,
-    /// Makes a request that replaces this one on its card if the plan differs.
+    /// Makes a new request if the plan differs. It replaces the given request on its card.
     Renew(&'a Request),
 }
 
@@ -92,7 +91,7 @@ fn next<'a>(earlier: &'a [Request], actor: &Actor, now: Timestamp) -> ScheduleAc
     if let Some(open) = earlier.iter().find(|request| !request.state.is_final()) {
         return match open.state {
             RequestState::Awaiting if open.ask.actor == *actor => ScheduleAction::Renew(open),
-            _ => ScheduleAction::Skip("another request for the same is not finished"),
+            _ => ScheduleAction::Skip("another request for the same action and target is still open"),
         };
     }
     let last = earlier.iter().find(|request| request.ask.actor == *actor);
@@ -101,7 +100,7 @@ fn next<'a>(earlier: &'a [Request], actor: &Actor, now: Timestamp) -> ScheduleAc
     };
     match last.state {
         RequestState::Denied | RequestState::Cancelled => {
-            ScheduleAction::Skip("somebody denied or cancelled it within a day")
+            ScheduleAction::Skip("somebody denied or cancelled the same request within the last day")
         }
         RequestState::Expired => ScheduleAction::Renew(last),
         _ => ScheduleAction::Ask,
@@ -117,7 +116,7 @@ pub async fn run(
     now: Timestamp,
 ) -> Result<(), LedgerError> {
     let clusters = app.clusters.names();
-    let context = Context { clusters: &clusters, ..Context::default() };
+    let context = ParseContext { clusters: &clusters, ..ParseContext::default() };
     let key = format!("schedule/{}/{}", scheduled.name, tick.timestamp());
     let line = match parse(&scheduled.line, &context) {
         Ok(Line::Ask(line)) => line,
@@ -218,7 +217,7 @@ async fn show(
     for old in earlier.iter().filter(waits) {
         let why = format!("replaced by {}", request.id.short());
         if let Decided::Refused(refusal) = app.gate.cancel(old.id, &scheduled.actor, Some(&why), now).await? {
-            // Show the old request too, because somebody has just decided about it.
+            // Show the old request too, because somebody has just approved or denied it.
             tracing::info!(%refusal, request.id = %old.id, "could not cancel an older request of a schedule");
             app.ledger.show(old.id, &scheduled.place).await?;
         }

@@ -8,9 +8,9 @@
 use crate::access::guard::Guard;
 use crate::app::App;
 use crate::cards::{Card, Table, Tone, draw};
-use crate::commands::grammar::{Context, Line, parse};
+use crate::commands::grammar::{Line, ParseContext, parse};
 use crate::commands::line::own_ask;
-use actions::catalogue::{Due, PlanError, Watch, WatchResult};
+use actions::catalogue::{AppliedProposal, Due, PlanError, WatchResult};
 use actions::gate::Submitted;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
@@ -25,8 +25,8 @@ use std::time::Duration;
 const EVERY: Duration = Duration::from_secs(60);
 /// Maximum number of changes that Petrel monitors, newest first.
 const MOST: u32 = 200;
-/// If Petrel was not running at the end of a schedule, it restores the original floor later, but only
-/// within this time.
+/// How long after the end of a schedule Petrel still restores the original floor (`minReplicas`),
+/// if no replica was running at the end.
 const MADE_UP: SignedDuration = SignedDuration::from_hours(24 * 30);
 const RECORD_EVERY: SignedDuration = SignedDuration::from_hours(1);
 
@@ -41,7 +41,7 @@ enum WatchState {
 }
 
 struct WatchedProposal {
-    watch: Watch,
+    watch: AppliedProposal,
     recorded: Timestamp,
     /// The forecast was wrong. Petrel requests no more floors of the schedule, except the original
     /// one.
@@ -121,7 +121,7 @@ async fn look_at(
     }
     let state = match watching.0.entry(request.id) {
         Entry::Occupied(known) => known.into_mut(),
-        Entry::Vacant(new) => match Watch::begin(&cluster, request).await? {
+        Entry::Vacant(new) => match AppliedProposal::begin(&cluster, request).await? {
             // The forecast ended while no replica ran. Continue only if a schedule must restore the
             // original floor.
             Some(watch) if is_over && !watch.is_scheduled() => new.insert(WatchState::Over),
@@ -202,7 +202,7 @@ async fn report(
         ],
     ];
     let result =
-        why.map_or("within all limits".to_string(), |why| format!("{why}. Petrel asks for its rollback"));
+        why.map_or("within all limits".to_string(), |why| format!("{why}. Petrel requests a rollback"));
     let card = Card {
         guard: Guard::request(request),
         table: Table::new(&["", "Measured", "Limit"], rows.map(Vec::from), []),
@@ -241,7 +241,7 @@ async fn record(
 /// Returns the identity that requests these changes, such as `forecast:checkout`.
 fn actor(request: &Request) -> Actor {
     let of = |name: &str| format!("forecast:{name}").parse::<Actor>();
-    // Names in Kubernetes are one word, so the first one always parses.
+    // Kubernetes names contain no spaces, so the fallbacks are never needed.
     of(&request.plan.target.name).or_else(|_| of("workload")).unwrap_or_else(|_| request.ask.actor.clone())
 }
 
@@ -269,7 +269,7 @@ async fn ask(
 ) -> Result<RollbackRequest, LedgerError> {
     let line = line(request, command);
     let clusters = app.clusters.names();
-    let parsed = match parse(&line, &Context { clusters: &clusters, ..Context::default() }) {
+    let parsed = match parse(&line, &ParseContext { clusters: &clusters, ..ParseContext::default() }) {
         Ok(Line::Ask(parsed)) => parsed,
         // Unreachable, because Petrel has parsed the same target for the proposal.
         Ok(_) | Err(_) => return Ok(RollbackRequest::NoPlan),
@@ -333,7 +333,9 @@ async fn put_back(app: &App, request: &Request, why: &str, now: Timestamp) -> Re
             let line = line(request, "hpa rollback");
             let card = Card {
                 guard: Guard::request(request),
-                text: Some(format!("Petrel may not roll it back: {refusal} Type `{line}` to roll it back.")),
+                text: Some(format!(
+                    "Petrel may not roll back this change: {refusal} Type `{line}` to roll it back."
+                )),
                 ..Card::titled(Tone::Urgent, format!("{}: {why}", request.plan.summary))
             };
             if let Some(place) = place {

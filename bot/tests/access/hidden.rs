@@ -9,7 +9,7 @@ use actions::{catalogue::catalogue, policy::PolicyHandle, query::queries};
 use bot::{
     cards::{Card, Tone, draw},
     commands::grammar::OwnCommand,
-    config::Budget,
+    config::AgentLimits,
     interfaces::{mcp::agent::Agent, platform::ConsoleRooms},
     serve,
     workers::outbox,
@@ -27,7 +27,7 @@ async fn a_cluster_in_which_a_person_may_read_nothing_looks_as_if_it_did_not_exi
         app: env.app.clone(),
         actor: "agent:console:eve".parse().unwrap(),
         name: "agent".into(),
-        budget: Budget::default(),
+        budget: AgentLimits::default(),
         only_request: None,
     };
     let own = OwnCommand::ALL.iter().map(|own| own.command());

@@ -84,7 +84,7 @@ impl Console {
         };
         let line = format!("scale deploy/checkout 6 --why \"{why}\"");
         let ask = Ask { line, why: Some(why.into()), ..testing::ask("checkout") };
-        // Let the request expire late, because Petrel would send a message about it.
+        // Use a long expiry, so that Petrel sends no message about it during the test.
         let quorum = Quorum { within_s: 3_600, ..testing::quorum(1) };
         let (shown, decision) = (testing::shown(&plan), Decision::Needs { rule: "prod".into(), quorum });
         let request = Request::new(RequestId::new(), ask, shown, decision, "test".into(), Timestamp::now());

@@ -40,7 +40,7 @@ async fn an_address_that_the_database_cannot_read_is_refused() {
 async fn pictures_need_a_session() {
     let console = Console::new("console_picture").await;
     let ann = console.sign_in("ann").await;
-    let kept = ledger::Picture {
+    let kept = ledger::StoredPicture {
         id: ledger::PictureId::new(),
         alt: "load <of> checkout".into(),
         svg: "<svg xmlns=\"http://www.w3.org/2000/svg\"/>".into(),
@@ -157,7 +157,7 @@ async fn only_the_requester_sees_that_they_cannot_approve() {
     let said: Value = serde_json::from_str(&said.text).unwrap();
     let notice = said["notice"].as_str().unwrap();
     assert!(notice.contains("data-notice") && notice.contains("You asked for this yourself"), "{notice}");
-    // Without JavaScript, the whole page contains the notice at the card.
+    // Without JavaScript, the response is the whole page, with the notice next to the card.
     let page = ann.click(&request, "approve", "", "text/html").await;
     assert_eq!(page.status, StatusCode::OK);
     assert!(page.text.contains("You asked for this yourself"), "{}", page.text);
@@ -240,7 +240,7 @@ async fn policy_explains_its_decision_without_a_request() {
     let console = Console::new("console_explain").await;
     let ann = console.sign_in("ann").await;
     let page = ann.get("/policy?command=whoami").await.text;
-    assert!(page.contains("This changes nothing") && page.contains("console:bob"), "{page}");
+    assert!(page.contains("Petrel answers this command itself") && page.contains("console:bob"), "{page}");
     let search = ann.get("/search?q=restart").await.text;
     assert!(search.contains("href=\"/commands/restart\""), "{search}");
 }

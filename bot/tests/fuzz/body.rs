@@ -25,7 +25,7 @@ const QUERIES: &[&str] = &[
 #[test]
 fn a_reason_in_a_body_cannot_change_the_command() {
     let clusters = ["prod-eu".to_string()];
-    let context = grammar::Context { clusters: &clusters, ..grammar::Context::default() };
+    let context = grammar::ParseContext { clusters: &clusters, ..grammar::ParseContext::default() };
     assert!(
         serde_json::from_str::<AskBody>(BODIES[0]).is_ok()
             && serde_json::from_str::<VoteBody>(BODIES[3]).is_ok()

@@ -55,7 +55,7 @@ fn a_card_of_any_text_is_drawn_as_text() {
         serde_json::from_str::<Card>(good).unwrap_or_else(|error| panic!("a seed is refused: {error}"));
     }
     fuzz!(CARDS, |text: &str| {
-        // Use input that is not a card as the title and the text of one.
+        // If the input is not a valid card, use it as the title and the text of a card.
         let any = serde_json::from_str(text).unwrap_or_else(|_| Card {
             text: Some(text.to_string()),
             footer: Some(text.to_string()),

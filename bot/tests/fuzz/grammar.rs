@@ -3,7 +3,7 @@
 use crate::mutant::fuzz;
 use actions::cluster::{is_dns_label, is_dns_subdomain};
 use bot::cards::draw;
-use bot::commands::grammar::{Context, Line, Names, complete, parse};
+use bot::commands::grammar::{CompletionNames, Line, ParseContext, complete, parse};
 
 const LINES: &[&str] = &[
     "scale deploy/checkout 6 -n shop -c prod-eu --why \"flash sale\"",
@@ -31,7 +31,7 @@ const LINES: &[&str] = &[
 
 fn read<'a>(line: &str, clusters: &'a [String], room: Option<(&'a str, &'a str)>) -> Result<Line, String> {
     let (cluster, namespace) = room.unzip();
-    parse(line, &Context { clusters, cluster, namespace, ..Context::default() })
+    parse(line, &ParseContext { clusters, cluster, namespace, ..ParseContext::default() })
         .map_err(|card| draw::text(&card, str::to_string))
 }
 
@@ -77,10 +77,10 @@ fn a_command_has_one_canonical_form_or_is_refused_with_a_reason() {
 fn completion_offers_only_what_continues_the_word() {
     let clusters = ["prod-eu", "staging"].map(String::from);
     let (cluster, namespace) = (Some("staging"), Some("shop"));
-    let context = Context { clusters: &clusters, cluster, namespace, ..Context::default() };
+    let context = ParseContext { clusters: &clusters, cluster, namespace, ..ParseContext::default() };
     fuzz!(LINES, |text: &str| {
         for cursor in [text.len() / 2, text.len(), text.len() + 1] {
-            for word in complete(text, cursor, &context, &Names::default()) {
+            for word in complete(text, cursor, &context, &CompletionNames::default()) {
                 assert!(!word.is_empty() && !word.contains(char::is_control), "{word:?}");
             }
         }

@@ -1,7 +1,7 @@
 //! Fuzzes `.heal` rules, and webhook messages with alerts and events.
 
 use crate::mutant::{assert_inside, fuzz};
-use ::heal::intake::{Context, Scope, cloud_event, read};
+use ::heal::intake::{AllowedClusters, IntakeContext, cloud_event, read};
 use ::heal::language::{Catalogue, check, format, parse};
 
 const RULES: &[&str] = &[
@@ -48,7 +48,7 @@ const MESSAGES: &[&str] = &[
 #[test]
 fn events_of_any_message_are_limited_in_size_and_can_be_stored() {
     let received = "2026-02-03T04:05:06Z".parse().expect("a time");
-    let context = Context { scope: Scope::Any(Some("prod-eu")), received };
+    let context = IntakeContext { scope: AllowedClusters::Any(Some("prod-eu")), received };
     for good in MESSAGES {
         assert_eq!(read(good.as_bytes(), context).expect("a seed").events.len(), 1);
     }

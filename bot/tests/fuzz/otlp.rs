@@ -2,8 +2,8 @@
 
 use crate::mutant::fuzz;
 use heal::intake::{
-    Context, Scope,
-    otlp::{Encoding, Message, Records, Signal},
+    AllowedClusters, IntakeContext,
+    otlp::{Encoding, OtlpMessage, Records, Signal},
 };
 use jiff::Timestamp;
 
@@ -17,9 +17,10 @@ const MESSAGES: &[&str] = &[
 
 #[test]
 fn data_from_opentelemetry_is_read_or_refused() {
-    let context = Context { scope: Scope::Any(Some("prod")), received: Timestamp::UNIX_EPOCH };
+    let context =
+        IntakeContext { scope: AllowedClusters::Any(Some("prod")), received: Timestamp::UNIX_EPOCH };
     let read = |signal, encoding, text: &str| {
-        let Ok(message) = Message::read(signal, encoding, text.as_bytes().to_vec().into()) else {
+        let Ok(message) = OtlpMessage::read(signal, encoding, text.as_bytes().to_vec().into()) else {
             return false;
         };
         if signal == Signal::Metrics {

@@ -2,8 +2,8 @@
 
 use crate::mutant::fuzz;
 use jiff::Timestamp;
-use patrol::engine::{AfterInput, Engine, Framing, Input, Log, Rules};
-use patrol::rule::{Operator, Rule, Source, Test, Value, When};
+use patrol::engine::{AfterInput, Engine, Framing, Log, ReadChunk, Rules};
+use patrol::rule::{FieldTest, LogSource, Operator, Rule, Value, When};
 use std::sync::Arc;
 
 const LOGS: &[&str] = &[
@@ -28,7 +28,7 @@ fn a_log_with_any_content_is_read_to_its_end_without_a_panic() {
         severity: 3,
     };
     let status =
-        Test { field: "http.status".into(), operator: Operator::Greater, value: Value::Number(500.0) };
+        FieldTest { field: "http.status".into(), operator: Operator::Greater, value: Value::Number(500.0) };
     let rules =
         [rule("a", Some(r"timeout (after (?<took>\S+))?"), Vec::new()), rule("b", None, vec![status])];
     let rules = Arc::new(Rules::compile(&rules).expect("rules"));
@@ -36,10 +36,10 @@ fn a_log_with_any_content_is_read_to_its_end_without_a_panic() {
     fuzz!(LOGS, |text: &str| {
         for framing in [Framing::Lines, Framing::Container] {
             let mut engine = Engine::new(rules.clone(), str::to_string);
-            let mut log = Log::new("a", Source::new(), Default::default(), Timestamp::MIN);
+            let mut log = Log::new("a", LogSource::new(), Default::default(), Timestamp::MIN);
             let mut found = Vec::new();
             let input =
-                Input { bytes: text.as_bytes(), framing, file: 0, offset: 0, next: AfterInput::End, now };
+                ReadChunk { bytes: text.as_bytes(), framing, file: 0, offset: 0, next: AfterInput::End, now };
             assert_eq!(engine.read(&mut log, input, &mut found), text.len());
             log.tick(&rules, now, &mut found);
             log.end(now, &mut found);

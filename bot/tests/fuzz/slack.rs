@@ -2,7 +2,7 @@
 
 use crate::mutant::fuzz;
 use bot::interfaces::slack::interaction::interaction;
-use bot::interfaces::slack::received::{Received, Unreadable};
+use bot::interfaces::slack::received::{InvalidPayload, Received};
 use bot::interfaces::slack::{http, payload, signature};
 use ledger::ChatEvent;
 
@@ -30,7 +30,7 @@ const FORMS: &[&str] = &[
 ];
 
 /// Checks that a received event has a valid actor, place and key.
-fn assert_valid(received: Result<Received, Unreadable>) {
+fn assert_valid(received: Result<Received, InvalidPayload>) {
     let Ok(Received::Event(arrival)) = received else { return };
     let ids = |text: &str| text.split(':').all(|part| !part.is_empty()) && text.split(':').count() == 3;
     assert!(arrival.actor.kind() == "slack" && ids(arrival.actor.as_str()), "{arrival:?}");

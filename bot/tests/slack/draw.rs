@@ -45,7 +45,7 @@ pictures! {
         Phase::Done, None, &[(Phase::Act, StepState::Done), (Phase::Undo, StepState::Done)]));
     a_refusal: bot::cards::draw::refusal(&Refusal::OwnRequest);
     help: *grammar::parse("scale --help", &nowhere()).err().unwrap();
-    a_typing_error: *grammar::parse("scael deploy/checkout 6 -c prod-eu", &grammar::Context {
+    a_typing_error: *grammar::parse("scael deploy/checkout 6 -c prod-eu", &grammar::ParseContext {
         clusters: &["prod-eu".into()],
         namespace: Some("shop"),
         ..nowhere()
@@ -79,8 +79,8 @@ fn the_incident_below_a_request_has_its_own_buttons() {
     assert!(shown.contains("Sick at Node n1") && shown.contains(address), "{shown}");
 }
 
-fn nowhere() -> grammar::Context<'static> {
-    grammar::Context::default()
+fn nowhere() -> grammar::ParseContext<'static> {
+    grammar::ParseContext::default()
 }
 
 /// Returns a card with hostile texts in each part.

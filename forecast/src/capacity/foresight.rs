@@ -1,8 +1,8 @@
 //! Computes from a load forecast when an autoscaler's minimum must rise and when it can fall.
 
 use super::path::Path;
-use super::pod::Pod;
-use super::replay::{Floor, SYNC};
+use super::pod::Replica;
+use super::replay::{SYNC, ScheduledMinimum};
 use crate::{Model, Options, Refusal, Series};
 use ndarray::{Array1, ArrayView1, s};
 use std::time::Duration;
@@ -12,7 +12,7 @@ const SLOT: Duration = Duration::from_secs(300);
 /// An autoscaler's minimum falls only if it can stay lower for this long.
 /// Otherwise a short dip in the load would stop pods and start them again.
 const HOLD: Duration = Duration::from_secs(1800);
-/// The share of their requests that pods may use for the forecast load.
+/// The utilisation of pods at the forecast load, as a fraction of their requests.
 /// [`CONFIDENCE`] provides the reserve.
 pub(super) const FULL: f64 = 1.0;
 /// The quantile of the load forecast that the minimum must be able to serve.
@@ -22,12 +22,12 @@ pub const REFRESH: Duration = Duration::from_secs(3600);
 
 /// Returns the time from a scaling decision until new pods are ready:
 /// the controller's sync period plus the start-up time of a pod.
-pub(super) fn reaction(pod: &Pod) -> Duration {
+pub(super) fn reaction(pod: &Replica) -> Duration {
     pod.start_up + SYNC
 }
 
 /// Returns the number of replicas needed to serve the load until pods that start now are ready.
-pub(super) fn needed_now(path: ArrayView1<'_, f64>, step: Duration, pod: &Pod) -> u32 {
+pub(super) fn needed_now(path: ArrayView1<'_, f64>, step: Duration, pod: &Replica) -> u32 {
     pod.needed(Path::new(path, step).most(0.0, reaction(pod).as_secs_f64()), FULL)
 }
 
@@ -37,10 +37,10 @@ pub(super) fn needed_now(path: ArrayView1<'_, f64>, step: Duration, pod: &Pod) -
 pub fn floors<'a>(
     path: impl Into<ArrayView1<'a, f64>>,
     step: Duration,
-    pod: &Pod,
+    pod: &Replica,
     least: u32,
     until: Duration,
-) -> Vec<Floor> {
+) -> Vec<ScheduledMinimum> {
     let slot = SLOT.as_secs();
     let count = until.as_secs().div_ceil(slot);
     let hold = HOLD.as_secs() / slot;
@@ -52,11 +52,11 @@ pub fn floors<'a>(
             rounded(pod.needed(line.most(from, from + slot as f64 + ahead), FULL)).max(least)
         })
         .collect();
-    let mut floors: Vec<Floor> = Vec::new();
+    let mut floors: Vec<ScheduledMinimum> = Vec::new();
     for (index, held) in needed.windows(hold as usize + 1).enumerate() {
         let replicas = held.iter().copied().max().unwrap_or(least);
         if floors.last().is_none_or(|last| last.replicas != replicas) {
-            floors.push(Floor { at: Duration::from_secs(index as u64 * slot), replicas });
+            floors.push(ScheduledMinimum { at: Duration::from_secs(index as u64 * slot), replicas });
         }
     }
     floors
@@ -76,9 +76,9 @@ pub fn rolling(
     demand: &Series,
     from: usize,
     ahead: usize,
-    pod: &Pod,
+    pod: &Replica,
     least: u32,
-) -> Result<Vec<Floor>, Refusal> {
+) -> Result<Vec<ScheduledMinimum>, Refusal> {
     let step = demand.step().unwrap_or(REFRESH);
     let every = (REFRESH.as_secs() / step.as_secs().max(1)).max(1) as usize;
     let values = demand.values();
@@ -95,8 +95,8 @@ pub fn rolling(
             // The path starts with the newest sample, which is one step older than `now`.
             for floor in floors(&path, step, pod, least, until + step) {
                 let at = (floor.at + since).saturating_sub(step);
-                all.retain(|earlier: &Floor| earlier.at < at);
-                all.push(Floor { at, ..floor });
+                all.retain(|earlier: &ScheduledMinimum| earlier.at < at);
+                all.push(ScheduledMinimum { at, ..floor });
             }
         }
         let next = (now + every).min(values.len());
@@ -120,8 +120,8 @@ mod tests {
 
     const MINUTES: Duration = Duration::from_secs(300);
 
-    fn pod(start_up: u64) -> Pod {
-        Pod { request: 1.0, idle: 0.0, burst: 2.0, start_up: Duration::from_secs(start_up) }
+    fn pod(start_up: u64) -> Replica {
+        Replica { request: 1.0, idle: 0.0, burst: 2.0, start_up: Duration::from_secs(start_up) }
     }
 
     #[test]
@@ -180,7 +180,7 @@ mod tests {
             let until = MINUTES * (path.len() as u32 - 1);
             let [low, high] = [&less, &more].map(|path| floors(path, MINUTES, &pod(start_up), 1, until));
             for slot in 0..path.len() as u32 {
-                let at = |floors: &[Floor]| floors.iter().rev().find(|f| f.at <= MINUTES * slot).unwrap().replicas;
+                let at = |floors: &[ScheduledMinimum]| floors.iter().rev().find(|f| f.at <= MINUTES * slot).unwrap().replicas;
                 prop_assert!(at(&high) >= at(&low));
             }
         }

@@ -3,8 +3,8 @@
 
 use super::foresight::{CONFIDENCE, floors, needed_now, reaction, rolling, upper};
 use super::path::Path;
-use super::replay::{Autoscaler, Floor, Outcome, replay};
-use super::{Pod, Relation};
+use super::replay::{Autoscaler, ReplayOutcome, ScheduledMinimum, replay};
+use super::{Relation, Replica};
 use crate::stat::{median, quantile};
 use crate::{Forecast, Model, Options, Refusal, Series};
 use ndarray::{Array1, s};
@@ -25,17 +25,17 @@ const FORGIVEN_MINUTES: f64 = 1.0;
 const GAIN: f64 = 0.02;
 /// The largest cost increase that is acceptable for shorter shortages, as a share of the cost.
 const MOST_EXTRA: f64 = 0.10;
-/// Number of possible load developments to simulate.
+/// Number of load scenarios to simulate.
 const FUTURES: u32 = 10;
 
 /// A workload for which to propose an autoscaler.
 #[derive(Debug, Clone)]
-pub struct Question<'a> {
+pub struct HpaInput<'a> {
     /// The history of the load. The step between its values must be known.
     pub load: &'a Series,
     /// Converts the load to the resource that the pod requests.
     pub relation: Relation,
-    pub pod: Pod,
+    pub pod: Replica,
     pub replicas: u32,
     /// The current autoscaler. `None` if the workload has none.
     pub current: Option<Autoscaler>,
@@ -49,9 +49,9 @@ pub struct Question<'a> {
 pub struct Proposal {
     /// Why the autoscaler's minimum does not follow the forecast.
     /// In this case, `proposed` is the current autoscaler, or a purely reactive one.
-    pub keep: Option<Keep>,
+    pub keep: Option<ReasonToKeep>,
     /// The accuracy of the forecast in its backtest.
-    pub record: Option<Record>,
+    pub record: Option<BacktestAccuracy>,
     pub forecast: Option<Forecast>,
     /// The current autoscaler.
     /// For a workload without one, `min` and `max` are its number of replicas.
@@ -59,7 +59,7 @@ pub struct Proposal {
     /// The proposed autoscaler. Its `min` applies immediately.
     pub proposed: Autoscaler,
     /// Later changes of the minimum. Empty if the minimum does not follow the forecast.
-    pub schedule: Vec<Floor>,
+    pub schedule: Vec<ScheduledMinimum>,
     /// Number of replicas needed to serve the load until pods that start now are ready.
     pub needed_now: u32,
     /// Both autoscalers, simulated on the newest part of the history.
@@ -72,8 +72,8 @@ pub struct Proposal {
 /// Simulation results of the current and the proposed autoscaler.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Comparison {
-    pub current: Outcome,
-    pub proposed: Outcome,
+    pub current: ReplayOutcome,
+    pub proposed: ReplayOutcome,
 }
 
 impl Comparison {
@@ -89,7 +89,7 @@ impl Comparison {
 
 /// The accuracy of a forecast in its backtest, as fractions.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Record {
+pub struct BacktestAccuracy {
     /// Mean absolute percentage error. Undefined if the load was ever zero.
     pub mape: Option<f64>,
     /// Weighted absolute percentage error.
@@ -100,7 +100,7 @@ pub struct Record {
 
 /// Why an autoscaler's minimum should not follow the forecast.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub enum Keep {
+pub enum ReasonToKeep {
     #[error("no forecast: {0}")]
     Refused(Refusal),
     #[error("the forecast was off by {:.0} % (MAPE) in the backtest; the limit for scaling ahead of time is {:.0} %", mape * 100.0, MOST_MAPE * 100.0)]
@@ -131,19 +131,19 @@ pub enum NoProposal {
 }
 
 /// Returns an error if a forecast is not accurate enough to control an autoscaler's minimum.
-pub fn eligible(record: &Record) -> Result<(), Keep> {
+pub fn eligible(record: &BacktestAccuracy) -> Result<(), ReasonToKeep> {
     let mape = record.mape.or(record.wape).unwrap_or(f64::INFINITY);
     if mape.is_nan() || mape > MOST_MAPE {
-        return Err(Keep::Inaccurate { mape });
+        return Err(ReasonToKeep::Inaccurate { mape });
     }
     if record.coverage.is_nan() || record.coverage < LEAST_COVERAGE {
-        return Err(Keep::Overconfident { coverage: record.coverage });
+        return Err(ReasonToKeep::Overconfident { coverage: record.coverage });
     }
     Ok(())
 }
 
 /// Proposes an autoscaler. Its minimum is always enough for the current load.
-pub fn propose(question: &Question<'_>) -> Result<Proposal, NoProposal> {
+pub fn propose(question: &HpaInput<'_>) -> Result<Proposal, NoProposal> {
     let step = question.load.step().filter(|step| !step.is_zero()).ok_or(NoProposal::NoStep)?;
     let pod = question.pod;
     if !(pod.request.is_finite() && pod.carries(*TARGETS.start() as f64 / 100.0) > 0.0) {
@@ -158,9 +158,9 @@ pub fn propose(question: &Question<'_>) -> Result<Proposal, NoProposal> {
     let fitted = Model::fit(&demand, &Options::horizon(steps)).and_then(|model| model.forecast());
     let (forecast, mut keep) = match fitted {
         Ok(forecast) => (Some(forecast), None),
-        Err(refusal) => (refusal.clone().anyway(), Some(Keep::Refused(refusal))),
+        Err(refusal) => (refusal.clone().anyway(), Some(ReasonToKeep::Refused(refusal))),
     };
-    let record = forecast.as_ref().map(Record::of);
+    let record = forecast.as_ref().map(BacktestAccuracy::of);
     if keep.is_none() {
         keep = record.as_ref().and_then(|record| eligible(record).err());
     }
@@ -180,7 +180,7 @@ pub fn propose(question: &Question<'_>) -> Result<Proposal, NoProposal> {
     let mut past_proposed = before.replay(&proposed, &[]);
     if keep.is_none() {
         match rolling(&demand, tail, steps, &pod, question.least) {
-            Err(refusal) => keep = Some(Keep::Refused(refusal)),
+            Err(refusal) => keep = Some(ReasonToKeep::Refused(refusal)),
             Ok(floors) => {
                 let (target, outcome) = cheapest(&before, &proposed, &floors, &past_current, &current);
                 if gains(&outcome, &past_current) {
@@ -188,7 +188,7 @@ pub fn propose(question: &Question<'_>) -> Result<Proposal, NoProposal> {
                     past_proposed = outcome;
                     schedule = self::floors(&path, step, &pod, question.least, step * steps as u32);
                 } else {
-                    keep = Some(Keep::NoGain { hours: outcome.hours });
+                    keep = Some(ReasonToKeep::NoGain { hours: outcome.hours });
                 }
             }
         }
@@ -209,15 +209,19 @@ pub fn propose(question: &Question<'_>) -> Result<Proposal, NoProposal> {
     Ok(Proposal { keep, record, forecast, current, proposed, schedule, needed_now, past, expected })
 }
 
-impl Record {
+impl BacktestAccuracy {
     fn of(forecast: &Forecast) -> Self {
         let backtest = &forecast.backtest;
-        Record { mape: backtest.errors.mape, wape: backtest.errors.wape, coverage: backtest.coverage95 }
+        BacktestAccuracy {
+            mape: backtest.errors.mape,
+            wape: backtest.errors.wape,
+            coverage: backtest.coverage95,
+        }
     }
 }
 
 /// Returns the current autoscaler, or a purely reactive one whose limits fit the load history.
-fn reactive(question: &Question<'_>, demand: &Series, step: Duration, needed_now: u32) -> Autoscaler {
+fn reactive(question: &HpaInput<'_>, demand: &Series, step: Duration, needed_now: u32) -> Autoscaler {
     if let Some(current) = &question.current {
         return Autoscaler { max: current.max.max(needed_now), ..current.clone() };
     }
@@ -236,7 +240,7 @@ fn reactive(question: &Question<'_>, demand: &Series, step: Duration, needed_now
 
 /// Returns the highest target utilisation that a reactive autoscaler can have. It must leave enough
 /// reserve for 99 % of the load increases that happen before new pods are ready.
-fn steepest(demand: &Series, step: Duration, pod: &Pod) -> u32 {
+fn steepest(demand: &Series, step: Duration, pod: &Replica) -> u32 {
     let values = demand.values();
     let usual = median(values.iter().copied().filter(|v| v.is_finite()));
     let line = Path::new(values.view(), step);
@@ -254,12 +258,12 @@ struct RecentLoad<'a> {
     demand: &'a Series,
     from: usize,
     step: Duration,
-    pod: Pod,
+    pod: Replica,
     replicas: u32,
 }
 
 impl RecentLoad<'_> {
-    fn replay(&self, spec: &Autoscaler, floors: &[Floor]) -> Outcome {
+    fn replay(&self, spec: &Autoscaler, floors: &[ScheduledMinimum]) -> ReplayOutcome {
         let load = self.demand.values().slice(s![self.from..]);
         let begin = load.iter().copied().find(|v| v.is_finite()).unwrap_or(0.0);
         let replicas = self
@@ -277,10 +281,10 @@ impl RecentLoad<'_> {
 fn cheapest(
     before: &RecentLoad<'_>,
     proposed: &Autoscaler,
-    floors: &[Floor],
-    now: &Outcome,
+    floors: &[ScheduledMinimum],
+    now: &ReplayOutcome,
     current: &Autoscaler,
-) -> (u32, Outcome) {
+) -> (u32, ReplayOutcome) {
     let most = steepest(before.demand, before.step, &before.pod);
     let allowed = now.under_minutes.max(FORGIVEN_MINUTES * now.hours / 24.0);
     let low = floors.iter().map(|floor| floor.replicas).min().unwrap_or(current.min);
@@ -288,8 +292,8 @@ fn cheapest(
         let spec = Autoscaler { min: low, target, ..proposed.clone() };
         (target, before.replay(&spec, floors))
     });
-    let order = |a: &Outcome, b: &Outcome| {
-        let short = |outcome: &Outcome| outcome.under_minutes.max(allowed);
+    let order = |a: &ReplayOutcome, b: &ReplayOutcome| {
+        let short = |outcome: &ReplayOutcome| outcome.under_minutes.max(allowed);
         let worse = gains(b, now).cmp(&gains(a, now));
         worse.then(short(a).total_cmp(&short(b))).then(a.requested.total_cmp(&b.requested))
     };
@@ -298,7 +302,7 @@ fn cheapest(
 
 /// Whether a proposal is better than the current autoscaler: lower cost without longer shortages,
 /// or shorter shortages at a similar cost.
-fn gains(proposed: &Outcome, current: &Outcome) -> bool {
+fn gains(proposed: &ReplayOutcome, current: &ReplayOutcome) -> bool {
     let forgiven = FORGIVEN_MINUTES * current.hours / 24.0;
     let no_worse = proposed.under_minutes <= current.under_minutes.max(forgiven);
     let cheaper = proposed.requested < current.requested * (1.0 - GAIN);
@@ -310,32 +314,32 @@ fn gains(proposed: &Outcome, current: &Outcome) -> bool {
 /// Returns the maximum for the proposed autoscaler.
 /// It is enough for the highest forecast load and for every scheduled minimum.
 /// It is never below the current maximum, because a high maximum costs nothing until it is needed.
-fn most(proposed: &Autoscaler, ahead: &Array1<f64>, schedule: &[Floor], pod: &Pod) -> u32 {
+fn most(proposed: &Autoscaler, ahead: &Array1<f64>, schedule: &[ScheduledMinimum], pod: &Replica) -> u32 {
     let peak = ahead.iter().copied().fold(0.0, f64::max);
     let foreseen = pod.needed(peak, f64::from(proposed.target) / 100.0);
     let floors = schedule.iter().map(|floor| floor.replicas).max().unwrap_or(0);
     foreseen.max(floors).max(proposed.max).max(proposed.min)
 }
 
-/// Simulates both autoscalers on equally likely load developments.
-/// Each one is a quantile of the forecast, because forecast errors usually persist.
+/// Simulates both autoscalers on equally likely load scenarios.
+/// Each scenario is a quantile of the forecast, because forecast errors usually persist.
 fn expected(
     forecast: &Option<Forecast>,
     past: &Array1<f64>,
     step: Duration,
-    pod: &Pod,
+    pod: &Replica,
     replicas: u32,
     [current, proposed]: [&Autoscaler; 2],
-    schedule: &[Floor],
+    schedule: &[ScheduledMinimum],
 ) -> Comparison {
     let Some(forecast) = forecast else { return Comparison::default() };
     let futures: Vec<Array1<f64>> = (0..FUTURES)
         .map(|i| upper(past.view(), &forecast.quantile((f64::from(i) + 0.5) / f64::from(FUTURES))))
         .collect();
-    let all = |spec: &Autoscaler, floors: &[Floor]| {
-        let told: Vec<Outcome> =
+    let all = |spec: &Autoscaler, floors: &[ScheduledMinimum]| {
+        let told: Vec<ReplayOutcome> =
             futures.iter().map(|load| replay(load, step, pod, spec, floors, replicas)).collect();
-        Outcome::mean(&told)
+        ReplayOutcome::mean(&told)
     };
     // The minimum follows the schedule, so the simulation starts from its lowest value.
     let low = schedule.iter().map(|floor| floor.replicas).min().unwrap_or(proposed.min);

@@ -21,12 +21,12 @@ fn days(count: usize, noise: f64) -> Vec<f64> {
         .collect()
 }
 
-fn pod() -> Pod {
-    Pod { request: 0.5, idle: 0.0, burst: 2.0, start_up: Duration::from_secs(240) }
+fn pod() -> Replica {
+    Replica { request: 0.5, idle: 0.0, burst: 2.0, start_up: Duration::from_secs(240) }
 }
 
 fn ask(series: &Series, current: Option<Autoscaler>) -> Proposal {
-    let question = Question {
+    let question = HpaInput {
         load: series,
         relation: Relation::identity(),
         pod: pod(),
@@ -55,11 +55,15 @@ fn an_unpredictable_load_is_left_to_a_reactive_autoscaler_with_the_reason() {
     let series = Series::new(days(14 * 288, 1.9)).every(STEP);
     let current = Autoscaler::new(4, 60, 50);
     let told = ask(&series, Some(current.clone()));
-    assert!(matches!(told.keep, Some(Keep::Inaccurate { mape }) if mape > MOST_MAPE), "{:?}", told.keep);
+    assert!(
+        matches!(told.keep, Some(ReasonToKeep::Inaccurate { mape }) if mape > MOST_MAPE),
+        "{:?}",
+        told.keep
+    );
     assert_eq!(told.proposed, current);
     assert!(told.schedule.is_empty());
     let short = Series::new(days(30, 0.0)).every(STEP);
-    assert!(matches!(ask(&short, Some(current)).keep, Some(Keep::Refused(Refusal::TooShort { .. }))));
+    assert!(matches!(ask(&short, Some(current)).keep, Some(ReasonToKeep::Refused(Refusal::TooShort { .. }))));
 }
 
 #[test]
@@ -82,21 +86,30 @@ fn a_steeper_load_gets_more_reserve() {
 
 #[test]
 fn a_forecast_is_used_only_below_fifteen_percent_error_and_with_coverage() {
-    let record = Record { mape: Some(0.15), wape: Some(0.5), coverage: 0.95 };
+    let record = BacktestAccuracy { mape: Some(0.15), wape: Some(0.5), coverage: 0.95 };
     assert_eq!(eligible(&record), Ok(()));
-    assert_eq!(eligible(&Record { mape: Some(0.151), ..record }), Err(Keep::Inaccurate { mape: 0.151 }));
-    assert_eq!(eligible(&Record { mape: None, ..record }), Err(Keep::Inaccurate { mape: 0.5 }));
-    assert_eq!(eligible(&Record { coverage: 0.8, ..record }), Err(Keep::Overconfident { coverage: 0.8 }));
-    assert!(eligible(&Record { mape: None, wape: None, coverage: 1.0 }).is_err());
+    assert_eq!(
+        eligible(&BacktestAccuracy { mape: Some(0.151), ..record }),
+        Err(ReasonToKeep::Inaccurate { mape: 0.151 })
+    );
+    assert_eq!(
+        eligible(&BacktestAccuracy { mape: None, ..record }),
+        Err(ReasonToKeep::Inaccurate { mape: 0.5 })
+    );
+    assert_eq!(
+        eligible(&BacktestAccuracy { coverage: 0.8, ..record }),
+        Err(ReasonToKeep::Overconfident { coverage: 0.8 })
+    );
+    assert!(eligible(&BacktestAccuracy { mape: None, wape: None, coverage: 1.0 }).is_err());
 }
 
 #[test]
 fn a_pod_that_needs_its_whole_request_when_idle_is_refused() {
     let series = Series::new(days(600, 0.05)).every(STEP);
-    let question = Question {
+    let question = HpaInput {
         load: &series,
         relation: Relation::identity(),
-        pod: Pod { idle: 0.4, ..pod() },
+        pod: Replica { idle: 0.4, ..pod() },
         replicas: 3,
         current: None,
         least: 1,
@@ -113,10 +126,10 @@ proptest! {
         (min, more, target) in (1u32..30, 0u32..100, 1u32..120), replicas in 1u32..60, least in 0u32..5, start_up in 0u64..900,
     ) {
         let series = Series::new(load).every(STEP);
-        let question = Question {
+        let question = HpaInput {
             load: &series,
             relation: Relation::identity(),
-            pod: Pod { start_up: Duration::from_secs(start_up), ..pod() },
+            pod: Replica { start_up: Duration::from_secs(start_up), ..pod() },
             replicas,
             current: Some(Autoscaler::new(min, min + more, target)),
             least,

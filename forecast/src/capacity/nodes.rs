@@ -12,7 +12,7 @@ pub struct Size {
 
 /// The capacity of one node of a pool.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Shape {
+pub struct NodeCapacity {
     /// Allocatable resources of the node, minus the requests of DaemonSets.
     pub free: Size,
     pub pods: u32,
@@ -20,7 +20,7 @@ pub struct Shape {
 
 /// A number of pods with the same resource requests.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Group {
+pub struct PodGroup {
     pub size: Size,
     pub count: u32,
 }
@@ -39,9 +39,9 @@ pub struct Packing {
 /// each pod goes to the first node with room, the largest pods first. For a single resource,
 /// this needs at most 11/9 of the optimal number of nodes plus 6/9 of a node (Dosa 2007).
 /// Pods are sorted by the larger of their shares of the node's CPU and memory.
-pub fn pack(shape: &Shape, groups: &[Group]) -> Packing {
+pub fn pack(shape: &NodeCapacity, groups: &[PodGroup]) -> Packing {
     let share = |size: &Size| of(size.cpu, shape.free.cpu).max(of(size.memory, shape.free.memory));
-    let mut ordered: Vec<(f64, Group)> = groups.iter().map(|group| (share(&group.size), *group)).collect();
+    let mut ordered: Vec<(f64, PodGroup)> = groups.iter().map(|group| (share(&group.size), *group)).collect();
     ordered.sort_by(|a, b| b.0.total_cmp(&a.0));
     let mut packing = Packing::default();
     let mut left = MOST_PODS;
@@ -83,7 +83,7 @@ fn of(part: f64, whole: f64) -> f64 {
     }
 }
 
-fn fits(shape: &Shape, (used, pods): &(Size, u32), size: &Size) -> bool {
+fn fits(shape: &NodeCapacity, (used, pods): &(Size, u32), size: &Size) -> bool {
     *pods < shape.pods
         && used.cpu + size.cpu.max(0.0) <= shape.free.cpu
         && used.memory + size.memory.max(0.0) <= shape.free.memory
@@ -186,11 +186,11 @@ impl Growth {
 }
 
 /// Multiplies the number of pods in each group by `factor`, and rounds up.
-pub fn grown(groups: &[Group], factor: f64) -> Vec<Group> {
+pub fn grown(groups: &[PodGroup], factor: f64) -> Vec<PodGroup> {
     let factor = if factor.is_finite() { factor.clamp(1.0, 1e6) } else { 1.0 };
     let more =
         |count: u32| (f64::from(count) * factor * (1.0 - 1e-12)).ceil().min(f64::from(MOST_PODS)) as u32;
-    groups.iter().map(|group| Group { count: more(group.count), ..*group }).collect()
+    groups.iter().map(|group| PodGroup { count: more(group.count), ..*group }).collect()
 }
 
 #[cfg(test)]
@@ -200,12 +200,12 @@ mod tests {
 
     const GIB: f64 = (1u64 << 30) as f64;
 
-    fn shape() -> Shape {
-        Shape { free: Size { cpu: 4.0, memory: 16.0 * GIB }, pods: 110 }
+    fn shape() -> NodeCapacity {
+        NodeCapacity { free: Size { cpu: 4.0, memory: 16.0 * GIB }, pods: 110 }
     }
 
-    fn group(cpu: f64, gib: f64, count: u32) -> Group {
-        Group { size: Size { cpu, memory: gib * GIB }, count }
+    fn group(cpu: f64, gib: f64, count: u32) -> PodGroup {
+        PodGroup { size: Size { cpu, memory: gib * GIB }, count }
     }
 
     #[test]
@@ -254,8 +254,8 @@ mod tests {
         fn packing_never_overcommits_and_loses_no_pod(
             groups in prop::collection::vec((0.0..5.0f64, 0.0..20.0f64, 0u32..60), 0..12), most in 0u32..30,
         ) {
-            let groups: Vec<Group> = groups.into_iter().map(|(cpu, gib, count)| group(cpu, gib, count)).collect();
-            let shape = Shape { pods: most, ..shape() };
+            let groups: Vec<PodGroup> = groups.into_iter().map(|(cpu, gib, count)| group(cpu, gib, count)).collect();
+            let shape = NodeCapacity { pods: most, ..shape() };
             let packed = pack(&shape, &groups);
             for (used, pods) in &packed.nodes {
                 prop_assert!(used.cpu <= shape.free.cpu && used.memory <= shape.free.memory && *pods <= most && *pods > 0);
@@ -266,9 +266,9 @@ mod tests {
 
         #[test]
         fn any_numbers_pack(groups in prop::collection::vec((any::<f64>(), any::<f64>(), 0u32..50), 0..8), cpu: f64, memory: f64) {
-            let groups: Vec<Group> =
-                groups.into_iter().map(|(cpu, memory, count)| Group { size: Size { cpu, memory }, count }).collect();
-            let shape = Shape { free: Size { cpu, memory }, pods: 10 };
+            let groups: Vec<PodGroup> =
+                groups.into_iter().map(|(cpu, memory, count)| PodGroup { size: Size { cpu, memory }, count }).collect();
+            let shape = NodeCapacity { free: Size { cpu, memory }, pods: 10 };
             for (used, _) in pack(&shape, &groups).nodes {
                 prop_assert!(used.cpu <= cpu.max(0.0) && used.memory <= memory.max(0.0));
             }

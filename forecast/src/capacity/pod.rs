@@ -9,7 +9,7 @@ pub const MOST_REPLICAS: u32 = 1_000_000;
 ///
 /// [`Relation`]: super::Relation
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Pod {
+pub struct Replica {
     /// The resource request. It must be above zero.
     pub request: f64,
     /// The resource usage without any load.
@@ -20,7 +20,7 @@ pub struct Pod {
     pub start_up: Duration,
 }
 
-impl Pod {
+impl Replica {
     /// Returns the load that the pod serves at this utilisation of its request (0.7 for 70 %).
     pub fn carries(&self, utilisation: f64) -> f64 {
         let carried = self.request * utilisation - self.idle;
@@ -45,8 +45,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn pod(request: f64, idle: f64) -> Pod {
-        Pod { request, idle, burst: 2.0, start_up: Duration::from_secs(60) }
+    fn pod(request: f64, idle: f64) -> Replica {
+        Replica { request, idle, burst: 2.0, start_up: Duration::from_secs(60) }
     }
 
     #[test]

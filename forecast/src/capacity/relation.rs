@@ -24,9 +24,9 @@ pub struct Relation {
 /// Why the load does not explain the resource usage.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
 pub enum NoRelation {
-    #[error("only {have} samples have load, resource and replicas; {need} are needed")]
+    #[error("only {have} samples have values for load, usage and replicas; {need} are needed")]
     TooFew { have: usize, need: usize },
-    #[error("the resource does not grow with the load")]
+    #[error("the resource usage does not grow with the load")]
     Unrelated,
     #[error("the load does not determine the resource usage; the typical error is {:.0} %", error * 100.0)]
     Loose {

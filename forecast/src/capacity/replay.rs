@@ -2,7 +2,7 @@
 //! <https://kubernetes.io/docs/tasks/run-application/horizontal-pod-autoscale/>.
 
 use super::path::Path;
-use super::pod::Pod;
+use super::pod::Replica;
 use ndarray::ArrayView1;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,23 +24,23 @@ pub struct Autoscaler {
     /// The target utilisation, in percent of the resource request.
     pub target: u32,
     /// How fast the autoscaler may add pods.
-    pub up: Rules,
+    pub up: ScalingRules,
     /// How fast the autoscaler may remove pods.
-    pub down: Rules,
+    pub down: ScalingRules,
 }
 
 /// The settings `behavior.scaleUp` or `behavior.scaleDown` of a HorizontalPodAutoscaler.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Rules {
+pub struct ScalingRules {
     /// The stabilization window. The most conservative recommendation of this period applies.
     pub window: Duration,
     /// Limits for the change within a period. `select` decides which of them applies.
-    pub policies: Vec<Policy>,
+    pub policies: Vec<ScalingPolicy>,
     pub select: Select,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Policy {
+pub struct ScalingPolicy {
     pub change: ScalingAmount,
     pub period: Duration,
 }
@@ -65,16 +65,16 @@ pub enum Select {
 impl Autoscaler {
     /// Creates an autoscaler with the default scaling behaviour of Kubernetes.
     pub fn new(min: u32, max: u32, target: u32) -> Self {
-        Autoscaler { min, max, target, up: Rules::up(), down: Rules::down() }
+        Autoscaler { min, max, target, up: ScalingRules::up(), down: ScalingRules::down() }
     }
 }
 
-impl Rules {
+impl ScalingRules {
     /// Returns the default rules for adding pods: no stabilization window,
     /// and at most 100 % or 4 pods per 15 s, whichever is more.
     pub fn up() -> Self {
-        let policy = |change| Policy { change, period: Duration::from_secs(15) };
-        Rules {
+        let policy = |change| ScalingPolicy { change, period: Duration::from_secs(15) };
+        ScalingRules {
             window: Duration::ZERO,
             policies: vec![policy(ScalingAmount::Percent(100)), policy(ScalingAmount::Pods(4))],
             select: Select::Max,
@@ -84,8 +84,8 @@ impl Rules {
     /// Returns the default rules for removing pods:
     /// a stabilization window of five minutes, and no other limit.
     pub fn down() -> Self {
-        let policy = Policy { change: ScalingAmount::Percent(100), period: Duration::from_secs(15) };
-        Rules { window: Duration::from_secs(300), policies: vec![policy], select: Select::Max }
+        let policy = ScalingPolicy { change: ScalingAmount::Percent(100), period: Duration::from_secs(15) };
+        ScalingRules { window: Duration::from_secs(300), policies: vec![policy], select: Select::Max }
     }
 
     /// Returns the number of replicas up to (or down to) which the policies allow scaling. `same`
@@ -204,18 +204,18 @@ fn recommend(current: u32, ready: u32, ratio: f64) -> u32 {
 
 /// A minimum number of replicas that applies from a point in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Floor {
+pub struct ScheduledMinimum {
     /// The time since the start of the simulation.
     pub at: Duration,
     pub replicas: u32,
 }
 
-impl Outcome {
+impl ReplayOutcome {
     /// Returns the mean of equally likely outcomes.
-    pub(super) fn mean(all: &[Outcome]) -> Outcome {
+    pub(super) fn mean(all: &[ReplayOutcome]) -> ReplayOutcome {
         let count = all.len().max(1) as f64;
-        let mean = |of: fn(&Outcome) -> f64| all.iter().map(of).sum::<f64>() / count;
-        Outcome {
+        let mean = |of: fn(&ReplayOutcome) -> f64| all.iter().map(of).sum::<f64>() / count;
+        ReplayOutcome {
             hours: mean(|one| one.hours),
             pod_hours: mean(|one| one.pod_hours),
             requested: mean(|one| one.requested),
@@ -229,7 +229,7 @@ impl Outcome {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub struct Outcome {
+pub struct ReplayOutcome {
     pub hours: f64,
     /// The total running time of all pods, including pods that are not ready yet, in hours.
     pub pod_hours: f64,
@@ -252,11 +252,11 @@ pub struct Outcome {
 pub fn replay<'a>(
     load: impl Into<ArrayView1<'a, f64>>,
     step: Duration,
-    pod: &Pod,
+    pod: &Replica,
     spec: &Autoscaler,
-    floors: &[Floor],
+    floors: &[ScheduledMinimum],
     replicas: u32,
-) -> Outcome {
+) -> ReplayOutcome {
     let load = load.into().mapv(|v| if v.is_finite() { v.clamp(0.0, 1e100) } else { 0.0 });
     let path = Path::new(load.view(), step);
     let sync = SYNC.as_secs();
@@ -269,7 +269,7 @@ pub fn replay<'a>(
         downs: RecentChanges::default(),
     };
     let mut seen: VecDeque<f64> = VecDeque::new();
-    let mut outcome = Outcome::default();
+    let mut outcome = ReplayOutcome::default();
     let (mut next, mut floor, mut used, mut under_s) = (0, 0, 0.0, 0u64);
     let hours = sync as f64 / 3600.0;
     for now in (0..length).step_by(sync as usize) {

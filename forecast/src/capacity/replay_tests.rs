@@ -3,8 +3,8 @@ use proptest::prelude::*;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-fn pod(start_up: u64) -> Pod {
-    Pod { request: 1.0, idle: 0.0, burst: 2.0, start_up: Duration::from_secs(start_up) }
+fn pod(start_up: u64) -> Replica {
+    Replica { request: 1.0, idle: 0.0, burst: 2.0, start_up: Duration::from_secs(start_up) }
 }
 
 fn controller(spec: &Autoscaler) -> Controller<'_> {
@@ -60,11 +60,11 @@ fn the_stabilization_window_applies_the_most_conservative_recommendation() {
 #[test]
 fn policies_limit_the_change_within_their_period() {
     let mut spec = Autoscaler::new(1, 100, 50);
-    spec.down = Rules {
+    spec.down = ScalingRules {
         window: Duration::ZERO,
         policies: vec![
-            Policy { change: ScalingAmount::Pods(2), period: MINUTE },
-            Policy { change: ScalingAmount::Percent(10), period: MINUTE },
+            ScalingPolicy { change: ScalingAmount::Pods(2), period: MINUTE },
+            ScalingPolicy { change: ScalingAmount::Percent(10), period: MINUTE },
         ],
         select: Select::Min,
     };
@@ -94,7 +94,7 @@ fn a_sudden_load_causes_a_shortage_until_pods_have_started() {
     assert!(quick.under_minutes < 2.0, "{quick:?}");
     assert!((10.0..13.0).contains(&slow.under_minutes), "{slow:?}");
     // There is no shortage if the minimum rises ten minutes before the load.
-    let floors = [Floor { at: 48 * MINUTE, replicas: 15 }];
+    let floors = [ScheduledMinimum { at: 48 * MINUTE, replicas: 15 }];
     let told = replay(&load, MINUTE, &pod(600), &spec, &floors, 8);
     assert_eq!(told.under_minutes, 0.0, "{told:?}");
     assert!(told.requested > slow.requested);
@@ -115,8 +115,8 @@ proptest! {
         (request, idle, start_up) in (1e-6..1e6f64, 0.0..2.0f64, 0u64..1000),
         replicas in 0u32..2000, floor in 0u32..3000,
     ) {
-        let pod = Pod { request, idle: idle * request, burst: 1.5, start_up: Duration::from_secs(start_up) };
-        let floors = [Floor { at: MINUTE, replicas: floor }];
+        let pod = Replica { request, idle: idle * request, burst: 1.5, start_up: Duration::from_secs(start_up) };
+        let floors = [ScheduledMinimum { at: MINUTE, replicas: floor }];
         let told = replay(&load, MINUTE, &pod, &Autoscaler::new(min, min + more, target), &floors, replicas);
         prop_assert!([told.pod_hours, told.requested, told.slack, told.under_minutes, told.missing].iter().all(|v| v.is_finite() && *v >= 0.0), "{told:?}");
         prop_assert!(told.under_minutes <= told.hours * 60.0 + 1.0);
@@ -128,7 +128,7 @@ proptest! {
         load in prop::collection::vec(0.0..50.0f64, 2..40), floor in 1u32..50,
     ) {
         let spec = Autoscaler::new(1, 100, 70);
-        let run = |floor: u32| replay(&load, MINUTE, &pod(0), &spec, &[Floor { at: Duration::ZERO, replicas: floor }], floor);
+        let run = |floor: u32| replay(&load, MINUTE, &pod(0), &spec, &[ScheduledMinimum { at: Duration::ZERO, replicas: floor }], floor);
         prop_assert!(run(60).under_minutes <= run(floor).under_minutes);
     }
 }

@@ -126,7 +126,7 @@ impl Histogram {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Advice {
+pub struct SizeAdvice {
     /// The recommended request: a percentile of the usage plus a safety margin.
     pub request: f64,
     /// The recommended limit. `None` if the container has no limit.
@@ -143,7 +143,7 @@ pub const LEAST: Duration = Duration::from_secs(24 * 3600);
 /// `now` is the current `(request, limit)` of the container.
 /// A CPU limit keeps its ratio to the request, as in the recommender.
 /// A memory limit is above the highest usage. The request is never below `least`.
-pub fn advise(seen: &Histogram, now: (Option<f64>, Option<f64>), least: f64) -> Option<Advice> {
+pub fn advise(seen: &Histogram, now: (Option<f64>, Option<f64>), least: f64) -> Option<SizeAdvice> {
     if seen.oldest < LEAST || seen.total < EPSILON {
         return None;
     }
@@ -162,7 +162,7 @@ pub fn advise(seen: &Histogram, now: (Option<f64>, Option<f64>), least: f64) -> 
         (Resource::Cpu, (_, Some(limit))) => Some(limit.max(request)),
         (Resource::Memory, _) => Some((seen.most * MARGIN).max(request)),
     };
-    Some(Advice { request, limit, between: (lower, upper), most: seen.most })
+    Some(SizeAdvice { request, limit, between: (lower, upper), most: seen.most })
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ impl Default for Bounds {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Record {
+pub struct WatchRecord {
     /// The total time for which forecast and load were compared.
     pub watched: Duration,
     /// Mean absolute percentage error of the forecast, as a fraction.
@@ -84,7 +84,7 @@ pub fn compare<'a>(
     came: impl Into<ArrayView1<'a, f64>>,
     held: impl Into<ArrayView1<'a, f64>>,
     step: Duration,
-) -> Record {
+) -> WatchRecord {
     let (foreseen, came, held) = (foreseen.into(), came.into(), held.into());
     // Scale all values to at most 1, to prevent an overflow.
     let unit =
@@ -105,7 +105,7 @@ pub fn compare<'a>(
             }
         }
     });
-    Record {
+    WatchRecord {
         watched: step.saturating_mul(moments),
         error: (loaded > 0).then(|| missed / f64::from(loaded)).filter(|error| error.is_finite()),
         short_minutes: f64::from(short) * step.as_secs_f64() / 60.0,
@@ -113,7 +113,7 @@ pub fn compare<'a>(
     }
 }
 
-impl Record {
+impl WatchRecord {
     /// Returns the first exceeded limit, or `None` if the proposal is good.
     pub fn outside(&self, bounds: &Bounds) -> Option<Outside> {
         if self.watched < bounds.after {
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn pods_that_start_too_late_exceed_the_bounds() {
-        let record = Record {
+        let record = WatchRecord {
             slowest_start: Some(Duration::from_secs(700)),
             ..compare(&[10.0; 12], &[10.0; 12], &[12.0; 12], STEP)
         };

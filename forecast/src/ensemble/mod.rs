@@ -9,16 +9,16 @@ mod smoothing;
 pub(crate) use intervals::ErrorDistribution;
 
 use crate::clean::{fill, fill_along, spikes, without};
-use crate::history::{History, Scale};
+use crate::history::{History, Scaler};
 use crate::piecewise::{Design, PiecewiseLinear};
 use crate::seasonality::periods;
-use crate::{Backtest, Components, Errors, Member, MemberKind, Options, Series};
+use crate::{Backtest, Components, EnsembleMember, Errors, MemberKind, Options, Series};
 use backtest::{BacktestResults, Origins, combine, errors, naive_error};
 use intervals::coverage;
 use members::{Fitted, learn};
 use ndarray::{Array1, Array2, Zip, s};
 
-/// Everything that was learned from a series. The values inside are scaled (see [`Scale`]).
+/// Everything that was learned from a series. The values inside are scaled (see [`Scaler`]).
 #[derive(Debug, Clone)]
 pub(crate) struct Ensemble {
     /// The history. If it has spikes, there is a second copy without them.
@@ -28,7 +28,7 @@ pub(crate) struct Ensemble {
     structure: PiecewiseLinear,
     members: Vec<Fitted>,
     /// A description of each member, in the same order as `members`.
-    pub records: Vec<Member>,
+    pub records: Vec<EnsembleMember>,
     pub backtest: Backtest,
     pub distribution: ErrorDistribution,
     pub spikes: Vec<usize>,
@@ -39,7 +39,7 @@ pub(crate) struct Ensemble {
 impl Ensemble {
     /// Fits the ensemble to a series. Gaps must be NaN. Returns `None` if all values are equal.
     pub fn fit(series: &Series, options: &Options, non_negative: bool) -> Option<Self> {
-        let scale = Scale::of(series.values.view(), non_negative)?;
+        let scale = Scaler::of(series.values.view(), non_negative)?;
         let observed = series.values.mapv(|value| scale.inward(value));
         let length = observed.len();
         let plan = Origins::new(length, options.horizon);
@@ -77,13 +77,13 @@ impl Ensemble {
         let actual = outward(&trial.actual);
         let errors_of = |forecasts: &Array2<f64>| errors(&outward(forecasts), &actual, naive);
         let members_with_weights = members.iter().zip(&trial.weights).zip(&trial.forecasts);
-        let record = |((member, weight), forecasts): ((&Fitted, &f64), &Array2<f64>)| Member {
+        let record = |((member, weight), forecasts): ((&Fitted, &f64), &Array2<f64>)| EnsembleMember {
             kind: member.kind,
             cleaned: member.cleaned,
             weight: *weight,
             errors: errors_of(forecasts),
         };
-        let records: Vec<Member> = members_with_weights.map(record).collect();
+        let records: Vec<EnsembleMember> = members_with_weights.map(record).collect();
         let baseline = if periods.is_empty() { MemberKind::Naive } else { MemberKind::SeasonalNaive };
         let baseline = records.iter().find(|member| member.kind == baseline);
         let own = errors_of(&trial.combined);

@@ -24,7 +24,7 @@ pub(super) fn refine(model: PiecewiseLinear, values: &Array1<f64>) -> PiecewiseL
     let neighbours = residuals.slice(s![1..]).dot(&residuals.slice(s![..-1]));
     let alike = (neighbours / residuals.dot(&residuals).max(1e-300)).clamp(0.0, 0.95);
     let noise = deviation * ((1.0 + alike) / (1.0 - alike)).sqrt();
-    let lines = Lines::new(trend + residuals.clamp(-2.0 * deviation, 2.0 * deviation));
+    let lines = SegmentFit::new(trend + residuals.clamp(-2.0 * deviation, 2.0 * deviation));
 
     let spacing = (n / 20).max(1);
     let mut knots: Vec<usize> = Vec::new();
@@ -54,14 +54,14 @@ pub(super) fn refine(model: PiecewiseLinear, values: &Array1<f64>) -> PiecewiseL
 
 /// Fits connected lines to values by least squares.
 /// Precomputed sums make the cost of a fit independent of the number of values.
-struct Lines {
+struct SegmentFit {
     /// For each position, the sum of the values from there to the end.
     sums: Array1<f64>,
     /// For each position, the scalar product of the values with a ramp that starts there.
     ramps: Array1<f64>,
 }
 
-impl Lines {
+impl SegmentFit {
     fn new(values: Array1<f64>) -> Self {
         let mut ramps = Array1::zeros(values.len());
         let mut sums = values;
@@ -69,7 +69,7 @@ impl Lines {
             ramps[t] = ramps[t + 1] + sums[t + 1];
             sums[t] += sums[t + 1];
         }
-        Lines { sums, ramps }
+        SegmentFit { sums, ramps }
     }
 
     /// Fits lines that meet at `knots`. Returns the coefficients (level, slope and changes of

@@ -32,7 +32,7 @@ pub(crate) struct Design {
     /// The coefficients of each hinge function in a regression on level, slope and harmonics.
     /// One row per hinge.
     pub explained: Array2<f64>,
-    /// The cross products of the residuals of this regression.
+    /// The cross products of the hinge functions, without the part that `explained` covers.
     pub hinges: Array2<f64>,
 }
 

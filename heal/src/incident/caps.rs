@@ -1,9 +1,9 @@
 //! Limits how many healings may start per hour for each workload, namespace, cluster and rule (G8).
 //! These limits apply in addition to the `limit` clauses of rules.
 
-use crate::{language::ast::Scope, rules::Past};
+use crate::{language::ast::LimitScope, rules::Past};
 use jiff::{SignedDuration, Timestamp};
-use ledger::incident::{Attempt, Group};
+use ledger::incident::{Group, HealingAttempt};
 use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ impl Default for Caps {
 /// The limit that another healing would exceed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Capped {
-    pub scope: Scope,
+    pub scope: LimitScope,
     pub count: usize,
     pub window: SignedDuration,
     /// When the next healing may start. `None` if the limit is 0.
@@ -52,22 +52,22 @@ impl fmt::Display for Capped {
 }
 
 impl Caps {
-    /// Returns the limit that another healing would exceed.
-    /// If there are several, returns the one that applies longest. `attempts` must include all
-    /// attempts within the window, both in this cluster and by this rule.
+    /// Returns the limit that another healing would exceed. If there are several, returns the limit
+    /// that blocks healing the longest. `attempts` must include all attempts within the window,
+    /// both in this cluster and by this rule.
     pub fn reached(
         &self,
         rule: &str,
         target: &Group,
-        attempts: &[Attempt],
+        attempts: &[HealingAttempt],
         now: Timestamp,
     ) -> Option<Capped> {
-        let capped = Scope::ALL.iter().filter_map(|scope| {
+        let capped = LimitScope::ALL.iter().filter_map(|scope| {
             let count = match scope {
-                Scope::Workload => self.workload,
-                Scope::Namespace => self.namespace,
-                Scope::Cluster => self.cluster,
-                Scope::Rule => self.rule,
+                LimitScope::Workload => self.workload,
+                LimitScope::Namespace => self.namespace,
+                LimitScope::Cluster => self.cluster,
+                LimitScope::Rule => self.rule,
             };
             let counted = attempts.iter().filter(|attempt| counts(*scope, attempt, rule, target));
             let mut times: Vec<Timestamp> = counted.map(|attempt| attempt.at).collect();
@@ -83,23 +83,23 @@ impl Caps {
 }
 
 /// Whether a healing attempt counts towards the limit for `scope`.
-fn counts(scope: Scope, attempt: &Attempt, rule: &str, target: &Group) -> bool {
+fn counts(scope: LimitScope, attempt: &HealingAttempt, rule: &str, target: &Group) -> bool {
     let same_cluster = attempt.target.cluster() == target.cluster();
     match scope {
-        Scope::Workload => attempt.target == *target,
-        Scope::Namespace => {
+        LimitScope::Workload => attempt.target == *target,
+        LimitScope::Namespace => {
             same_cluster && target.namespace().is_some() && attempt.target.namespace() == target.namespace()
         }
-        Scope::Cluster => same_cluster,
-        Scope::Rule => attempt.rule == rule,
+        LimitScope::Cluster => same_cluster,
+        LimitScope::Rule => attempt.rule == rule,
     }
 }
 
 /// Returns the earlier attempts that the `unless` and `limit` clauses of a rule depend on.
-pub fn past(rule: &str, target: &Group, attempts: &[Attempt]) -> Past {
+pub fn past(rule: &str, target: &Group, attempts: &[HealingAttempt]) -> Past {
     let mut past = Past::default();
     for attempt in attempts.iter().filter(|attempt| attempt.rule == rule) {
-        for scope in Scope::ALL.iter().filter(|scope| counts(**scope, attempt, rule, target)) {
+        for scope in LimitScope::ALL.iter().filter(|scope| counts(**scope, attempt, rule, target)) {
             past.asked.entry(*scope).or_default().push(attempt.at);
         }
         if attempt.healed && attempt.target == *target {

@@ -1,7 +1,7 @@
 //! Decides how Petrel reacts to an incident after it has evaluated a rule.
 
 use super::caps::Capped;
-use crate::rules::{Proposal, Unresolved, Verdict};
+use crate::rules::{ProposedSteps, RuleVerdict, Unresolved};
 use ledger::incident::{Braked, Incident, Silence, Storm};
 use std::fmt;
 
@@ -9,7 +9,7 @@ use std::fmt;
 #[derive(Clone, Copy, Debug)]
 pub struct Situation<'a> {
     /// Whether the rule applies, and what it proposes.
-    pub verdict: &'a Verdict,
+    pub verdict: &'a RuleVerdict,
     pub incident: &'a Incident,
     pub silence: Option<&'a Silence>,
     /// The node that is down and therefore hides the event.
@@ -20,8 +20,8 @@ pub struct Situation<'a> {
     /// Whether the circuit breaker allows this rule to act on this target.
     pub brake: Result<(), &'a Braked>,
     pub capped: Option<&'a Capped>,
-    /// Whether the data that circuit breakers and limits count was changed in the
-    /// database, but not by Petrel.
+    /// Whether somebody other than Petrel changed a circuit breaker or a healing attempt in the
+    /// database.
     pub limits_forged: bool,
 }
 
@@ -31,7 +31,7 @@ pub enum Reaction<'a> {
     /// Submit the requests of the rule.
     /// They may run without approval only if `with_person` is empty.
     Propose {
-        proposal: &'a Proposal,
+        proposal: &'a ProposedSteps,
         /// The reasons why a person must approve the requests, even if the policy allows them.
         with_person: Vec<Reason>,
     },
@@ -48,7 +48,7 @@ pub enum Reason {
     Silenced {
         by: String,
     },
-    /// The pod runs on this node, which is down.
+    /// The event's pod runs on this node, and the node is down.
     HiddenBy(String),
     TakenOver {
         by: String,
@@ -81,9 +81,9 @@ pub fn react<'a>(situation: Situation<'a>) -> Reaction<'a> {
         return rest(Reason::TakenOver { by: by.clone() });
     }
     let (proposal, alone) = match situation.verdict {
-        Verdict::Not => return rest(Reason::DoesNotApply),
-        Verdict::Stuck(unresolved) => return Reaction::Escalate(Reason::Stuck(unresolved.clone())),
-        Verdict::Ask { proposal, alone } => (proposal, *alone),
+        RuleVerdict::Not => return rest(Reason::DoesNotApply),
+        RuleVerdict::Stuck(unresolved) => return Reaction::Escalate(Reason::Stuck(unresolved.clone())),
+        RuleVerdict::Ask { proposal, alone } => (proposal, *alone),
     };
     match situation.brake {
         Err(braked @ Braked::Blocked { .. }) => return Reaction::Escalate(Reason::Braked(braked.clone())),
@@ -110,7 +110,7 @@ impl fmt::Display for Reason {
             Reason::DoesNotApply => f.write_str("the rule does not apply"),
             Reason::Silenced { by } => write!(f, "silenced by {by}"),
             Reason::HiddenBy(node) => write!(f, "node {node} is down"),
-            Reason::TakenOver { by } => write!(f, "{by} has taken it over"),
+            Reason::TakenOver { by } => write!(f, "{by} has taken over the incident"),
             Reason::Braked(braked) => braked.fmt(f),
             Reason::Capped(capped) => capped.fmt(f),
             Reason::Stuck(unresolved) => unresolved.fmt(f),

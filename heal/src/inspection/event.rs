@@ -1,7 +1,7 @@
 //! Converts serious findings of inspections to events,
 //! so that Petrel opens incidents and applies rules.
 
-use super::{Checked, StoredFinding};
+use super::{CheckResult, StoredFinding};
 use crate::event::{Event, Evidence, Fingerprint, Origin, Severity, State, Subject, Workload};
 use crate::intake::kubernetes::new_event;
 use actions::inspection::Advice;
@@ -54,13 +54,12 @@ pub fn event(cluster: &str, check: &str, advice: &Advice, found: &StoredFinding,
     }
 }
 
-/// Stores events for new serious findings, and for findings that no longer exist.
-/// Accepted findings count as gone. `is_done` says whether a check succeeded or was deleted.
-/// Other checks end no alert.
+/// Stores events for new serious findings, and for findings that no longer exist. Accepted findings
+/// count as gone. An alert ends only if `is_done` says that its check succeeded or was deleted.
 pub async fn report(
     ledger: &Ledger,
     cluster: &str,
-    results: &[Checked],
+    results: &[CheckResult],
     is_done: impl Fn(&str) -> bool,
     accepted: &BTreeSet<Fingerprint>,
     now: Timestamp,

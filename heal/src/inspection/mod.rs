@@ -6,7 +6,7 @@ mod own;
 mod result;
 mod selection;
 
-pub use result::{Checked, Findings, StoredFinding};
+pub use result::{CheckResult, Findings, StoredFinding};
 pub use selection::Selection;
 
 use crate::healer::Healer;
@@ -34,17 +34,17 @@ pub async fn inspect(
     cluster: &Cluster,
     selection: &Selection,
     now: Timestamp,
-) -> Result<Vec<Checked>, InspectionError> {
+) -> Result<Vec<CheckResult>, InspectionError> {
     let own = join_all(selection.own.iter().map(|one| own::check(healer, cluster, one, now)));
     let (built_in, own) =
         join(inspection::inspect(cluster, Some(&healer.ledger), &selection.checks, now), own).await;
     let name = cluster.name();
     let mut before = latest(healer, name).await?;
     let outcomes = built_in?.into_iter().chain(own);
-    let results: Vec<Checked> = outcomes
+    let results: Vec<CheckResult> = outcomes
         .map(|outcome| {
             let before = before.remove(&outcome.check);
-            Checked::new(name, outcome, before, now)
+            CheckResult::new(name, outcome, before, now)
         })
         .collect();
     // Store the events before the results. If Petrel crashes in between,
@@ -62,10 +62,10 @@ pub async fn inspect(
     Ok(results)
 }
 
-pub async fn latest(healer: &Healer, cluster: &str) -> Result<BTreeMap<String, Checked>> {
+pub async fn latest(healer: &Healer, cluster: &str) -> Result<BTreeMap<String, CheckResult>> {
     let rows = healer.ledger.inspected(cluster).await?;
     // Skip results that this version of Petrel cannot read, because another version stored them.
-    let results = rows.into_iter().filter_map(|doc| serde_json::from_value::<Checked>(doc).ok());
+    let results = rows.into_iter().filter_map(|doc| serde_json::from_value::<CheckResult>(doc).ok());
     let results = results.filter(|result| exists(healer, cluster, &result.check));
     Ok(results.map(|result| (result.check.clone(), result)).collect())
 }

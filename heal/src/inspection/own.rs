@@ -8,10 +8,10 @@ use crate::language::{
     condition_text,
 };
 use crate::react::condition::answer;
-use crate::rules::Outcome as Answered;
+use crate::rules::Truth as Answered;
 use actions::cluster::Cluster;
 use actions::glob;
-use actions::inspection::{Advice, Finding, Outcome};
+use actions::inspection::{Advice, CheckOutcome, Finding};
 use actions::secret::hide;
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -22,10 +22,15 @@ const FAILS: u8 = 4;
 /// Severity of a condition that cannot be evaluated.
 const UNKNOWN: u8 = 3;
 
-pub async fn check(healer: &Healer, cluster: &Cluster, inspection: &Inspection, now: Timestamp) -> Outcome {
+pub async fn check(
+    healer: &Healer,
+    cluster: &Cluster,
+    inspection: &Inspection,
+    now: Timestamp,
+) -> CheckOutcome {
     let began = Instant::now();
     let found = all(healer, cluster, inspection, now).await;
-    Outcome { check: inspection.name.value.clone(), took: began.elapsed(), found }
+    CheckOutcome { check: inspection.name.value.clone(), took: began.elapsed(), found }
 }
 
 async fn all(

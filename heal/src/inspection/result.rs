@@ -1,6 +1,6 @@
 //! The stored result of a check, with the changes since the previous inspection.
 
-use actions::inspection::{Advice, Finding, Outcome};
+use actions::inspection::{Advice, CheckOutcome, Finding};
 use jiff::Timestamp;
 use ledger::Accepted;
 use ledger::event::{Fingerprint, Origin};
@@ -13,7 +13,7 @@ const MOST: usize = 1_000;
 
 /// The latest result of a check in a cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Checked {
+pub struct CheckResult {
     /// The name of a built-in check, such as `certificates`,
     /// or of an inspection with its own conditions.
     pub check: String,
@@ -70,16 +70,21 @@ impl StoredFinding {
     }
 }
 
-impl Checked {
+impl CheckResult {
     /// Creates a result by comparing the outcome of a check with the previous result.
-    pub fn new(cluster: &str, outcome: Outcome, before: Option<Checked>, now: Timestamp) -> Checked {
+    pub fn new(
+        cluster: &str,
+        outcome: CheckOutcome,
+        before: Option<CheckResult>,
+        now: Timestamp,
+    ) -> CheckResult {
         let (check, took_ms) = (outcome.check, outcome.took.as_millis() as u64);
         let before = before.map(|before| before.findings).unwrap_or_default();
         let found = match outcome.found {
             Ok(found) => found,
             Err(error) => {
                 let (error, solved) = (Some(error), Vec::new());
-                return Checked { check, at: now, took_ms, error, findings: before, solved };
+                return CheckResult { check, at: now, took_ms, error, findings: before, solved };
             }
         };
         let known = before.iter().flat_map(|one| &one.objects).map(|one| (one.id, one.since));
@@ -101,7 +106,7 @@ impl Checked {
             }
         }
         let solved = only(before, |one| !seen.contains(&one.id));
-        Checked { check, at: now, took_ms, error: None, findings: groups.into_values().collect(), solved }
+        CheckResult { check, at: now, took_ms, error: None, findings: groups.into_values().collect(), solved }
     }
 
     /// Returns the findings that did not exist in earlier inspections.
@@ -111,7 +116,7 @@ impl Checked {
     }
 
     /// Keeps only the findings that `keep` selects, also in `solved`.
-    pub fn only(mut self, keep: impl Fn(&StoredFinding) -> bool) -> Checked {
+    pub fn only(mut self, keep: impl Fn(&StoredFinding) -> bool) -> CheckResult {
         self.findings = only(self.findings, &keep);
         self.solved = only(self.solved, &keep);
         self
@@ -130,7 +135,7 @@ mod tests {
     use std::borrow::Cow;
     use std::time::Duration;
 
-    fn outcome(names: &[&str]) -> Outcome {
+    fn outcome(names: &[&str]) -> CheckOutcome {
         let advice = Advice {
             severity: 3,
             name: "X".into(),
@@ -146,7 +151,7 @@ mod tests {
             name: name.to_string(),
             detail: String::new(),
         });
-        Outcome { check: "x".into(), took: Duration::ZERO, found: Ok(found.collect()) }
+        CheckOutcome { check: "x".into(), took: Duration::ZERO, found: Ok(found.collect()) }
     }
 
     #[test]
@@ -155,17 +160,17 @@ mod tests {
         let names = |all: &[Findings]| -> Vec<String> {
             all.iter().flat_map(|one| &one.objects).map(|one| one.name.clone()).collect()
         };
-        let first = Checked::new("prod", outcome(&["a", "b", "b"]), None, at(1));
+        let first = CheckResult::new("prod", outcome(&["a", "b", "b"]), None, at(1));
         assert_eq!((names(&first.findings), first.new_ones().count()), (vec!["a".into(), "b".into()], 2));
-        let second = Checked::new("prod", outcome(&["b", "c"]), Some(first), at(2));
+        let second = CheckResult::new("prod", outcome(&["b", "c"]), Some(first), at(2));
         assert_eq!(second.new_ones().map(|one| one.name.as_str()).collect::<Vec<_>>(), ["c"]);
         assert_eq!(names(&second.solved), ["a"]);
 
-        let failed = Outcome { found: Err("no answer".into()), ..outcome(&[]) };
-        let third = Checked::new("prod", failed, Some(second), at(3));
+        let failed = CheckOutcome { found: Err("no answer".into()), ..outcome(&[]) };
+        let third = CheckResult::new("prod", failed, Some(second), at(3));
         let found = (names(&third.findings), third.solved.len(), third.new_ones().count());
         assert_eq!(found, (vec!["b".into(), "c".into()], 0, 0));
-        let fourth = Checked::new("prod", outcome(&["b", "c"]), Some(third), at(4));
+        let fourth = CheckResult::new("prod", outcome(&["b", "c"]), Some(third), at(4));
         assert_eq!(fourth.new_ones().count(), 0, "a failed check keeps earlier findings");
     }
 }

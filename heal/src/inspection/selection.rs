@@ -19,8 +19,8 @@ impl Inspection {
 }
 
 impl Selection {
-    /// Selects the checks with the names in `only`.
-    /// If `only` is empty, selects all checks for the cluster. Errors are readable.
+    /// Selects the checks with the names in `only`. If `only` is empty, selects all checks for the
+    /// cluster. Errors are messages for users.
     pub fn new(rules: &Rules, cluster: &str, only: &[String]) -> Result<Selection, String> {
         let here: Vec<&Inspection> = rules.inspections.iter().filter(|one| one.covers(cluster)).collect();
         let mut all = Selection::default();

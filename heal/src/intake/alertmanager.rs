@@ -2,7 +2,7 @@
 //! Grafana uses the same fields, and adds others.
 
 use super::{
-    batch::{Batch, Context, ReadError, Reason, Refused},
+    batch::{Batch, IntakeContext, ReadError, RefusalKind, RefusedEvent},
     fields::{LONGEST_NAME, LONGEST_VALUE, MOST_ALERTS, bounded, cut, evidence, link, trace},
     labels::subject,
 };
@@ -28,7 +28,7 @@ struct AlertmanagerMessage {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Alert {
+struct AlertmanagerAlert {
     status: String,
     labels: BTreeMap<String, String>,
     #[serde(default)]
@@ -50,7 +50,7 @@ struct Alert {
 }
 
 /// Converts all alerts of a message to events. A malformed alert does not affect the others.
-pub fn read(body: &[u8], context: Context<'_>) -> Result<Batch, ReadError> {
+pub fn read(body: &[u8], context: IntakeContext<'_>) -> Result<Batch, ReadError> {
     let what = "alerts";
     let message: AlertmanagerMessage = json::read(body).map_err(|source| ReadError::Json { what, source })?;
     let grafana = message.org.is_some();
@@ -63,7 +63,7 @@ pub fn read(body: &[u8], context: Context<'_>) -> Result<Batch, ReadError> {
     }
     if message.alerts.len() > MOST_ALERTS {
         let why = format!(
-            "{} alerts in one message, and {MOST_ALERTS} are allowed; set `max_alerts` in the webhook's config",
+            "{} alerts in one message, but the limit is {MOST_ALERTS}; set `max_alerts` in `webhook_configs`",
             message.alerts.len()
         );
         return Err(ReadError::Shape { what, why });
@@ -78,8 +78,8 @@ pub fn read(body: &[u8], context: Context<'_>) -> Result<Batch, ReadError> {
     Ok(batch)
 }
 
-fn parse(alert: Value) -> Result<(Alert, State), String> {
-    let alert: Alert = serde_json::from_value(alert).map_err(|error| error.to_string())?;
+fn parse(alert: Value) -> Result<(AlertmanagerAlert, State), String> {
+    let alert: AlertmanagerAlert = serde_json::from_value(alert).map_err(|error| error.to_string())?;
     let state = match alert.status.as_str() {
         "firing" => State::Firing,
         "resolved" => State::Resolved,
@@ -98,11 +98,11 @@ fn parse(alert: Value) -> Result<(Alert, State), String> {
     Ok((alert, state))
 }
 
-fn one(index: usize, alert: Value, grafana: bool, context: Context<'_>) -> Result<Event, Refused> {
-    let refused = |reason| move |why: String| Refused { index, reason, why };
-    let (alert, state) = parse(alert).map_err(refused(Reason::Malformed))?;
+fn one(index: usize, alert: Value, grafana: bool, context: IntakeContext<'_>) -> Result<Event, RefusedEvent> {
+    let refused = |reason| move |why: String| RefusedEvent { index, reason, why };
+    let (alert, state) = parse(alert).map_err(refused(RefusalKind::Malformed))?;
     let subject = subject(&alert.labels, context.scope)
-        .map_err(|foreign| refused(Reason::Cluster)(foreign.to_string()))?;
+        .map_err(|foreign| refused(RefusalKind::Cluster)(foreign.to_string()))?;
     let name = alert.labels["alertname"].clone();
     // Use the labels before they are truncated,
     // so that different alerts have different fingerprints.

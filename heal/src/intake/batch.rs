@@ -1,6 +1,6 @@
 //! The result of reading a message from a sender of events.
 
-use super::scope::Scope;
+use super::scope::AllowedClusters;
 use crate::event::Event;
 use jiff::Timestamp;
 
@@ -8,20 +8,20 @@ use jiff::Timestamp;
 pub struct Batch {
     /// The accepted events, in the order of the message.
     pub events: Vec<Event>,
-    pub refused: Vec<Refused>,
+    pub refused: Vec<RefusedEvent>,
     /// Number of alerts that the sender left out because the message was too long.
     pub truncated: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
+pub struct RefusedEvent {
     pub index: usize,
-    pub reason: Reason,
+    pub reason: RefusalKind,
     pub why: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum RefusalKind {
     Malformed,
     /// The event is about a cluster for which this intake may not report events.
     Cluster,
@@ -29,14 +29,14 @@ pub enum Reason {
 
 /// What Petrel knows about a message besides its content.
 #[derive(Clone, Copy, Debug)]
-pub struct Context<'a> {
+pub struct IntakeContext<'a> {
     /// The clusters that the sender may report events for.
-    pub scope: Scope<'a>,
+    pub scope: AllowedClusters<'a>,
     /// When the message arrived. Events without a time start at this time.
     pub received: Timestamp,
 }
 
-/// Why a whole message cannot be read. It does not help if the sender repeats the message.
+/// Why a whole message cannot be read. A retry would fail in the same way.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     #[error("cannot read the {what}: {source}")]

@@ -8,7 +8,7 @@
 //! The label `status` with the value `resolved` ends the alert.
 
 use super::{
-    batch::{Batch, Context, ReadError, Reason, Refused},
+    batch::{Batch, IntakeContext, ReadError, RefusalKind, RefusedEvent},
     fields::{LONGEST_NAME, bounded, cut, evidence, trace},
     labels,
 };
@@ -26,7 +26,7 @@ const KNOWN: [&str; 9] =
     ["specversion", "id", "source", "type", "subject", "time", "datacontenttype", "dataschema", "data"];
 
 /// Reads a CloudEvent in structured mode. The body has the type `application/cloudevents+json`.
-pub fn structured(body: &[u8], context: Context<'_>) -> Result<Batch, ReadError> {
+pub fn structured(body: &[u8], context: IntakeContext<'_>) -> Result<Batch, ReadError> {
     let read = json::read(body).map_err(|source| ReadError::Json { what: WHAT, source });
     let mut attributes: Map<String, Value> = read?;
     let mut data = attributes.remove("data").unwrap_or(Value::Null);
@@ -45,7 +45,7 @@ pub fn structured(body: &[u8], context: Context<'_>) -> Result<Batch, ReadError>
 pub fn binary<'a>(
     headers: impl IntoIterator<Item = (&'a str, &'a str)>,
     body: &[u8],
-    context: Context<'_>,
+    context: IntakeContext<'_>,
 ) -> Result<Batch, ReadError> {
     let mut attributes = BTreeMap::new();
     for (name, value) in headers {
@@ -78,7 +78,7 @@ fn payload(body: &[u8], kind: Option<&str>) -> Result<Value, ReadError> {
 fn event(
     attributes: BTreeMap<String, String>,
     data: Value,
-    context: Context<'_>,
+    context: IntakeContext<'_>,
 ) -> Result<Batch, ReadError> {
     match attributes.get("specversion").map(String::as_str) {
         Some("1.0") => {}
@@ -88,14 +88,14 @@ fn event(
                 cut(other, 40).escape_debug()
             )));
         }
-        None => return Err(shape("it has no `specversion`".into())),
+        None => return Err(shape("`specversion` is missing".into())),
     }
     let needed = |name: &str| match attributes.get(name) {
         Some(value) if value.len() > LONGEST_NAME => {
             Err(shape(format!("`{name}` is longer than {LONGEST_NAME} bytes")))
         }
         Some(value) if !value.is_empty() => Ok(value.clone()),
-        _ => Err(shape(format!("it has no `{name}`"))),
+        _ => Err(shape(format!("`{name}` is missing"))),
     };
     let (id, source, name) = (needed("id")?, needed("source")?, needed("type")?);
     let time = attributes.get("time").map(|time| time.parse::<Timestamp>());
@@ -108,7 +108,7 @@ fn event(
     let subject = match labels::subject(&labels, context.scope) {
         Ok(subject) => subject,
         Err(foreign) => {
-            let refused = Refused { index: 0, reason: Reason::Cluster, why: foreign.to_string() };
+            let refused = RefusedEvent { index: 0, reason: RefusalKind::Cluster, why: foreign.to_string() };
             return Ok(Batch { refused: vec![refused], ..Batch::default() });
         }
     };

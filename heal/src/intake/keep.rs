@@ -1,6 +1,6 @@
-//! Stores received events, ignores repetitions, and counts both.
+//! Stores received events and ignores duplicates. Counts both for the metrics.
 
-use super::batch::{Batch, Reason, Refused};
+use super::batch::{Batch, RefusalKind, RefusedEvent};
 use super::counter::EventLabels;
 use crate::{event::Event, healer::Healer};
 use actions::secret::{HIDDEN, hide, is_secret_name};
@@ -15,7 +15,7 @@ pub struct Kept {
     pub new: u64,
     /// Number of events that had already arrived before.
     pub known: u64,
-    pub refused: Vec<Refused>,
+    pub refused: Vec<RefusedEvent>,
 }
 
 /// Stores the events of a message. The sender gets its answer only afterwards.
@@ -28,7 +28,7 @@ pub async fn keep(
     batch: Batch,
     now: Timestamp,
 ) -> Result<Kept, LedgerError> {
-    let foreign: Vec<_> = batch.refused.iter().filter(|one| one.reason == Reason::Cluster).collect();
+    let foreign: Vec<_> = batch.refused.iter().filter(|one| one.reason == RefusalKind::Cluster).collect();
     if let Some(first) = foreign.first() {
         tracing::warn!(
             intake,
@@ -75,8 +75,8 @@ fn without_secrets(mut event: Event) -> Event {
 
 /// Adds an idempotency key, by which the database recognises a repeated event.
 fn new_event(intake: &str, has_ids: bool, event: Event) -> NewEvent {
-    // Use the id with its secrets,
-    // because ids that differ only in a secret belong to different events.
+    // Use the id from before secrets were hidden, because ids that differ only in a secret belong
+    // to different events.
     let id = event.id.clone();
     let event = without_secrets(event);
     let mut hash = Sha256::new();

@@ -2,7 +2,7 @@
 
 use crate::event::{Event, Evidence, Fingerprint, Origin, Severity, State, Subject, Workload};
 use actions::owner::PodPlacement;
-use actions::watcher::{CONTROLLERS, Problem, ProblemChange, ProblemKey, ProblemKind};
+use actions::watcher::{CONTROLLERS, ObjectProblem, ProblemChange, ProblemKey, ProblemKind};
 use jiff::Timestamp;
 use ledger::NewEvent;
 use sha2::{Digest, Sha256};
@@ -35,8 +35,8 @@ fn severity(kind: ProblemKind) -> Severity {
     Severity::new(number).unwrap_or(Severity::WARNING)
 }
 
-/// Returns a label for the part of the object that has the problem,
-/// or for the controller that has it.
+/// Returns the label that says where the problem is: in a node condition, a controller or a
+/// container.
 fn part_label(key: &ProblemKey) -> (String, &str) {
     match key.kind {
         kind if kind.is_of_node() => ("condition".into(), &key.part),
@@ -46,15 +46,14 @@ fn part_label(key: &ProblemKey) -> (String, &str) {
     }
 }
 
-/// Converts a change of a problem to an event. `epoch` is the epoch of the watcher's lease.
-/// It makes the event new,
-/// even if an earlier watcher reported the same problem and somebody has closed it.
+/// Converts a change of a problem to an event. `epoch` is the epoch of the watcher's lease. With a
+/// new epoch, the event is not a duplicate, even if an earlier watcher reported the same problem.
 pub fn event(cluster: &str, change: &ProblemChange, epoch: i64, now: Timestamp) -> Event {
     let (problem, state) = match change {
         ProblemChange::Began(problem) => (problem, State::Firing),
         ProblemChange::Ended(problem) => (problem, State::Resolved),
     };
-    let Problem { key, since, message, home } = problem;
+    let ObjectProblem { key, since, message, home } = problem;
     let is_of_node = key.kind.is_of_node();
     let named = |name: &str| (!name.is_empty()).then(|| name.to_string());
     let pod = if is_of_node || key.kind.is_of_controller() { None } else { named(&key.object) };
@@ -76,8 +75,8 @@ pub fn event(cluster: &str, change: &ProblemChange, epoch: i64, now: Timestamp) 
     let identifying = identifying.map(|(label, value)| (label.as_str(), value.as_str()));
     let fingerprint = Fingerprint::new(Origin::Event, name, cluster, identifying);
     let workload = home.workload.as_ref();
-    // Round the time down to seconds, because Kubernetes has no fractions.
-    // Otherwise this end could be later than the start of the next problem.
+    // Round down to whole seconds, like Kubernetes timestamps. Otherwise this problem could seem to
+    // end after the next problem starts.
     let second = Timestamp::from_second(now.as_second()).unwrap_or(now);
     let word = if state == State::Firing { "began" } else { "ended" };
     Event {
@@ -105,7 +104,7 @@ pub fn event(cluster: &str, change: &ProblemChange, epoch: i64, now: Timestamp) 
 }
 
 /// Converts an event back to a problem. Returns `None` if the event is not from a cluster watcher.
-pub fn problem(event: &Event) -> Option<Problem> {
+pub fn problem(event: &Event) -> Option<ObjectProblem> {
     let kind = ProblemKind::ALL.into_iter().find(|kind| kind.name() == event.name)?;
     let subject = &event.subject;
     let label = |name: &str| event.labels.get(name).cloned().unwrap_or_default();
@@ -125,7 +124,7 @@ pub fn problem(event: &Event) -> Option<Problem> {
         node: subject.node.clone(),
     };
     let message = event.evidence.first().map(|evidence| evidence.text.clone()).unwrap_or_default();
-    Some(Problem { key, since: event.started, message, home })
+    Some(ObjectProblem { key, since: event.started, message, home })
 }
 
 /// Adds an idempotency key to an event.
@@ -139,13 +138,13 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    fn problems() -> Vec<Problem> {
+    fn problems() -> Vec<ObjectProblem> {
         let of = |kind: ProblemKind| {
             let is_of_node = kind.is_of_node();
             let (namespace, object) = if is_of_node { ("", "n1") } else { ("shop", "cart-5f-x") };
             let workload = (!is_of_node).then(|| ("Deployment".to_string(), "cart".to_string()));
             let part = if kind.is_of_controller() { "ReplicaSet" } else { "part" };
-            Problem {
+            ObjectProblem {
                 key: ProblemKey {
                     kind,
                     namespace: namespace.into(),
@@ -175,7 +174,7 @@ mod tests {
             let began = event("prod", &ProblemChange::Began(problem.clone()), 1, now);
             let moved = match problem.key.kind.is_of_node() {
                 true => problem.clone(),
-                false => Problem {
+                false => ObjectProblem {
                     home: PodPlacement { node: Some("n2".into()), ..problem.home.clone() },
                     ..problem.clone()
                 },

@@ -1,7 +1,7 @@
 //! Determines from the labels of an event which cluster and object it is about.
 
 use super::fields::LONGEST_NAME;
-use super::scope::{ForeignCluster, Scope};
+use super::scope::{AllowedClusters, ForeignCluster};
 use crate::event::{Subject, Workload};
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ const WORKLOADS: [(&str, &str); 5] = [
 /// Fails if a label names a cluster outside of `scope`.
 pub(super) fn subject(
     labels: &BTreeMap<String, String>,
-    scope: Scope<'_>,
+    scope: AllowedClusters<'_>,
 ) -> Result<Subject, ForeignCluster> {
     let first = |names: &[&str]| {
         names.iter().filter_map(|name| labels.get(*name)).find(|value| is_name(value)).cloned()
@@ -58,7 +58,7 @@ mod tests {
 
     fn subject(labels: &[(&str, &str)]) -> Subject {
         let labels = labels.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        subject_of(&labels, Scope::Any(Some("prod-eu"))).unwrap()
+        subject_of(&labels, AllowedClusters::Any(Some("prod-eu"))).unwrap()
     }
 
     #[test]

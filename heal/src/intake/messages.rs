@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 use patrol::{
     patterns::{MOST, merge, nearest, pattern},
     report::{Finding, NEW_ERROR, Patterns},
-    rule::Source,
+    rule::LogSource,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -26,32 +26,33 @@ const RELEASES: usize = 20;
 pub struct Messages {
     /// The releases of the workload, each with the time of its first message, oldest first.
     releases: Vec<(String, Timestamp)>,
-    messages: Vec<Message>,
+    messages: Vec<LogMessage>,
 }
 
 /// A log message. Messages that differ only in their variable parts are the same message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Message {
+pub struct LogMessage {
     /// The pattern of the message, such as `payment <*> failed`.
     pub text: String,
     pub is_error: bool,
     pub first: Timestamp,
     /// The release that first wrote the message.
     pub release: Option<String>,
-    /// How often the message was written, by the start of each ten minutes in Unix time.
+    /// How often the message was written in each ten-minute interval. The key is the Unix time at
+    /// which the interval starts.
     counts: BTreeMap<i64, u64>,
     /// The id of the finding that reported the message as new.
     finding: Option<String>,
 }
 
-impl Message {
+impl LogMessage {
     pub fn is_reported(&self) -> bool {
         self.finding.is_some()
     }
 }
 
 /// Returns the key of a workload, or of a unit or file on a host.
-pub fn place(cluster: &str, source: &Source) -> String {
+pub fn place(cluster: &str, source: &LogSource) -> String {
     let field = |name: &str| source.get(name).map_or("", String::as_str);
     let name = ["workload", "unit", "file"].iter().map(|name| field(name)).find(|name| !name.is_empty());
     place_of(cluster, field("namespace"), name.unwrap_or_default())
@@ -75,7 +76,7 @@ impl Messages {
     /// limit per hour must not be reached. For a repeated finding, returns the same answer again.
     pub fn is_new(&mut self, found: &Finding, now: Timestamp) -> bool {
         let text = pattern(found.per.get("message").map_or("", String::as_str));
-        let is_recent = |message: &Message| now.duration_since(message.first).as_hours() == 0;
+        let is_recent = |message: &LogMessage| now.duration_since(message.first).as_hours() == 0;
         let at = match self.find(&text) {
             // The agent reports a warning only when it is repeated.
             // Its pattern is therefore already known.
@@ -83,7 +84,7 @@ impl Messages {
             Some(at) => return self.messages[at].finding.as_ref() == Some(&found.id),
             None => self.add(text, found.rule == NEW_ERROR, found.started, &found.source),
         };
-        let reported = |message: &&Message| message.finding.is_some() && is_recent(message);
+        let reported = |message: &&LogMessage| message.finding.is_some() && is_recent(message);
         let has_room = self.messages.iter().filter(reported).count() < REPORTED;
         let is_learned = self.is_learned(self.messages[at].first);
         let finding = &mut self.messages[at].finding;
@@ -124,9 +125,9 @@ impl Messages {
         }
     }
 
-    /// Returns the messages written after `since`, each with its count, and with `true` if it first
-    /// appeared in the newest release. Those come first, then the most frequent ones.
-    pub fn since(&self, since: Timestamp) -> Vec<(&Message, u64, bool)> {
+    /// Returns the messages written after `since`, with their counts. Messages that first appeared
+    /// in the newest release are marked `true` and come first. The rest are sorted by frequency.
+    pub fn since(&self, since: Timestamp) -> Vec<(&LogMessage, u64, bool)> {
         let newest = self.releases.last().filter(|_| self.releases.len() > 1).map(|(name, _)| name);
         let from = since.as_second() - STEP_S;
         let counted = self.messages.iter().map(|message| {
@@ -140,9 +141,9 @@ impl Messages {
     }
 
     /// Returns the messages that first appeared after `since`, newest first.
-    pub fn new_since(&self, since: Timestamp) -> Vec<&Message> {
-        let is_new = |message: &&Message| message.first >= since && self.is_learned(message.first);
-        let mut new: Vec<&Message> = self.messages.iter().filter(is_new).collect();
+    pub fn new_since(&self, since: Timestamp) -> Vec<&LogMessage> {
+        let is_new = |message: &&LogMessage| message.first >= since && self.is_learned(message.first);
+        let mut new: Vec<&LogMessage> = self.messages.iter().filter(is_new).collect();
         new.sort_by_key(|message| Reverse(message.first));
         new
     }
@@ -155,11 +156,11 @@ impl Messages {
         Some(at)
     }
 
-    /// Adds a message that [`Messages::find`] did not find, and returns its index.
-    /// If there are too many messages, removes the one that was not written for the longest time.
-    fn add(&mut self, text: String, is_error: bool, first: Timestamp, source: &Source) -> usize {
+    /// Adds a message that [`Messages::find`] did not find, and returns its index. If there are too
+    /// many messages, removes the least recently written message.
+    fn add(&mut self, text: String, is_error: bool, first: Timestamp, source: &LogSource) -> usize {
         if self.messages.len() >= MOST {
-            let last = |message: &Message| {
+            let last = |message: &LogMessage| {
                 message.counts.keys().next_back().copied().unwrap_or(message.first.as_second())
             };
             let oldest = self.messages.iter().enumerate().min_by_key(|(_, message)| last(message));
@@ -168,7 +169,7 @@ impl Messages {
             }
         }
         let release = source.get("release").cloned();
-        let message = Message { text, is_error, first, release, counts: BTreeMap::new(), finding: None };
+        let message = LogMessage { text, is_error, first, release, counts: BTreeMap::new(), finding: None };
         self.messages.push(message);
         self.messages.len() - 1
     }
@@ -183,8 +184,8 @@ mod tests {
         Timestamp::UNIX_EPOCH + SignedDuration::from_mins(100_000 + minutes)
     }
 
-    fn source(release: &str) -> Source {
-        Source::from([("workload".into(), "checkout".into()), ("release".into(), release.into())])
+    fn source(release: &str) -> LogSource {
+        LogSource::from([("workload".into(), "checkout".into()), ("release".into(), release.into())])
     }
 
     fn wrote(release: &str, text: &str, count: u64, first: Timestamp) -> Patterns {

@@ -22,18 +22,18 @@ mod scope;
 pub mod unwatched;
 pub mod watch;
 
-pub use batch::{Batch, Context, ReadError, Reason, Refused};
+pub use batch::{Batch, IntakeContext, ReadError, RefusalKind, RefusedEvent};
 pub use counter::{EventCounter, EventLabels};
 pub use fields::{LONGEST_NAME, LONGEST_VALUE, MOST_ALERTS, MOST_LABELS};
 pub use keep::{Kept, keep};
-pub use scope::{ForeignCluster, Scope};
+pub use scope::{AllowedClusters, ForeignCluster};
 
 use actions::json;
 use serde_json::Value;
 
 /// Reads events from a file. It can contain a message of Alertmanager or Grafana,
 /// a structured CloudEvent, or a stored [`Event`](crate::event::Event).
-pub fn read(body: &[u8], context: Context<'_>) -> Result<Batch, ReadError> {
+pub fn read(body: &[u8], context: IntakeContext<'_>) -> Result<Batch, ReadError> {
     let what = "event";
     let value: Value = json::read(body).map_err(|source| ReadError::Json { what, source })?;
     if value.get("alerts").is_some() {

@@ -1,7 +1,7 @@
 //! Reads the reports that the agents of log patrol send.
 
 use super::{
-    batch::{Batch, Context, ReadError, Reason, Refused},
+    batch::{Batch, IntakeContext, ReadError, RefusalKind, RefusedEvent},
     fields::{MOST_ALERTS, bounded},
     labels,
     messages::{self, Messages},
@@ -14,7 +14,7 @@ use actions::json;
 use ledger::{Ledger, LedgerError};
 use patrol::{
     report::{Finding, Patterns, Report},
-    rule::Source,
+    rule::LogSource,
 };
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ pub fn read(body: &[u8]) -> Result<Report, ReadError> {
     let report: Report = json::read(body).map_err(|source| ReadError::Json { what: WHAT, source })?;
     let (findings, logs) = (report.findings.len(), report.patterns.len());
     if findings.max(logs) > MOST_ALERTS {
-        let why = format!("{findings} findings in {logs} logs, and {MOST_ALERTS} of each are allowed");
+        let why = format!("{findings} findings and {logs} logs, but the limit for each is {MOST_ALERTS}");
         return Err(ReadError::Shape { what: WHAT, why });
     }
     Ok(report)
@@ -36,7 +36,11 @@ pub fn read(body: &[u8]) -> Result<Report, ReadError> {
 
 /// Converts the findings of a report to events, and remembers its log messages.
 /// Ignores findings about new messages if their workload has written the message before.
-pub async fn receive(ledger: &Ledger, report: Report, context: Context<'_>) -> Result<Batch, LedgerError> {
+pub async fn receive(
+    ledger: &Ledger,
+    report: Report,
+    context: IntakeContext<'_>,
+) -> Result<Batch, LedgerError> {
     let none = BTreeMap::new();
     let cluster = context.scope.cluster(&none, |_| true).ok().flatten().unwrap_or_default();
     let is_new = |finding: &Finding| finding.is_about_new_message() && finding.ended.is_none();
@@ -64,13 +68,13 @@ pub async fn receive(ledger: &Ledger, report: Report, context: Context<'_>) -> R
     for (index, finding) in findings.into_iter().enumerate() {
         match event(finding, context) {
             Ok(event) => batch.events.push(event),
-            Err(why) => batch.refused.push(Refused { index, reason: Reason::Malformed, why }),
+            Err(why) => batch.refused.push(RefusedEvent { index, reason: RefusalKind::Malformed, why }),
         }
     }
     Ok(batch)
 }
 
-fn event(finding: Finding, context: Context<'_>) -> Result<Event, String> {
+fn event(finding: Finding, context: IntakeContext<'_>) -> Result<Event, String> {
     let Finding { id, rule, severity, source, per, labels, summary, lines, started, ended } = finding;
     let severity = Severity::new(severity).ok_or("the severity of the finding is not 1 to 5")?;
     // Use only the fields that the agent sets.
@@ -116,7 +120,7 @@ fn event(finding: Finding, context: Context<'_>) -> Result<Event, String> {
 
 /// Converts the fields of a log to labels.
 /// Fields that the agent sets take precedence over labels of the pod.
-fn fields(source: Source) -> impl Iterator<Item = (String, String)> {
+fn fields(source: LogSource) -> impl Iterator<Item = (String, String)> {
     let (of_pod, own): (Vec<_>, Vec<_>) =
         source.into_iter().partition(|(name, _)| name.starts_with("labels."));
     let of_pod =

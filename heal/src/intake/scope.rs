@@ -1,5 +1,5 @@
-//! Limits for which clusters a sender may report events.
-//! Otherwise, somebody with the token for staging could start healing in production.
+//! Restricts the clusters for which a sender may report events. Otherwise, somebody with the token
+//! for staging could start healing in production.
 
 use super::fields::cut;
 use std::collections::BTreeMap;
@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 const LABELS: [&str; 4] = ["exported_cluster", "cluster", "k8s_cluster", "k8s_cluster_name"];
 
 #[derive(Clone, Copy, Debug)]
-pub enum Scope<'a> {
-    /// Any cluster, for events from a file. Events that name no cluster belong to the given one.
+pub enum AllowedClusters<'a> {
+    /// Allows any cluster, for events from a file. The value is the default for events that name no
+    /// cluster.
     Any(Option<&'a str>),
     /// The clusters of an intake. If it has only one, events that name no cluster belong to it.
     Intake { name: &'a str, clusters: &'a [String] },
@@ -18,8 +19,8 @@ pub enum Scope<'a> {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "label `{label}` names cluster `{cluster}`, and [[intake]] {intake} may only report events of {allowed}; \
-     add the cluster to `clusters` there if that is right, or let the sender drop the label"
+    "label `{label}` names cluster `{cluster}`, but [[intake]] {intake} may only report events of {allowed}; \
+     add the cluster to `clusters` of this intake, or remove the label in the sender"
 )]
 pub struct ForeignCluster {
     label: &'static str,
@@ -28,7 +29,7 @@ pub struct ForeignCluster {
     allowed: String,
 }
 
-impl<'a> Scope<'a> {
+impl<'a> AllowedClusters<'a> {
     /// Returns the cluster that the labels name. Fails if any label names a cluster that this
     /// intake may not report, because rules and people can read every label.
     pub(super) fn cluster(
@@ -39,10 +40,10 @@ impl<'a> Scope<'a> {
         let named = LABELS.iter().filter_map(|label| Some((*label, labels.get(*label)?.as_str())));
         let mut named = named.filter(|(_, cluster)| !cluster.is_empty());
         match self {
-            Scope::Any(default) => {
+            AllowedClusters::Any(default) => {
                 Ok(named.map(|(_, cluster)| cluster).find(|cluster| is_name(cluster)).or(default))
             }
-            Scope::Intake { name, clusters } => {
+            AllowedClusters::Intake { name, clusters } => {
                 let first = named.clone().next().map(|(_, cluster)| cluster);
                 match named.find(|(_, cluster)| !clusters.iter().any(|allowed| allowed == cluster)) {
                     Some((label, cluster)) => Err(ForeignCluster {
@@ -66,8 +67,8 @@ impl<'a> Scope<'a> {
     pub(super) fn identity(self, cluster: Option<&str>) -> String {
         match (cluster, self) {
             (Some(cluster), _) => cluster.into(),
-            (None, Scope::Any(_)) => String::new(),
-            (None, Scope::Intake { name, .. }) => format!("intake:{name}"),
+            (None, AllowedClusters::Any(_)) => String::new(),
+            (None, AllowedClusters::Intake { name, .. }) => format!("intake:{name}"),
         }
     }
 }

@@ -54,8 +54,8 @@ async fn follow_registry(healer: Healer, tasks: TaskTracker) {
                 // If two replicas watch the cluster for a moment, both report the same problems,
                 // and the database ignores the repetitions.
                 let watch = |lease: Lease| watch_until_stopped(&healer, &cluster, lease.epoch, &stop);
-                // Without `watch = true`, use a lease with another name. The module `unwatched`
-                // closes the problems of a cluster when the usual lease is free.
+                // Without `watch = true`, use a different lease. The watcher's usual lease must be
+                // free, so that the module `unwatched` can close the cluster's problems.
                 let name = match cluster.is_watched() {
                     true => lease_name(cluster.name()),
                     false => format!("inventory.{}", cluster.name()),

@@ -13,10 +13,10 @@ use serde_json::{Map, Value, json};
 pub const NAMESPACE: &str = "namespace";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// A target: the event's workload, pod or node,
-    /// or an object in quotes such as `"deploy/checkout"`.
-    /// If the argument is missing, the target is the first of these that the event names.
+pub enum ArgumentKind {
+    /// A target: the event's workload, pod or node, or an object in quotes such as
+    /// `"deploy/checkout"`. Without the argument, the target is the first of the listed subjects
+    /// that the event names.
     Target(Vec<Subject>),
     Text,
     /// A whole number that is not negative.
@@ -35,7 +35,7 @@ pub struct Parameter {
     pub name: String,
     /// An earlier name of the parameter. Rules can still use it.
     pub alias: Option<&'static str>,
-    pub kind: Kind,
+    pub kind: ArgumentKind,
     pub required: bool,
     /// Whether the argument can be written without its name. Such arguments have a fixed order.
     pub by_place: bool,
@@ -43,7 +43,7 @@ pub struct Parameter {
 
 /// The syntax of a step: its name and parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shape {
+pub struct StepSyntax {
     pub name: String,
     pub parameters: Vec<Parameter>,
     /// The risk of the step. If it is high, the rule must verify that the step helped.
@@ -58,11 +58,11 @@ impl Parameter {
     }
 }
 
-impl Shape {
+impl StepSyntax {
     /// Returns the syntax of the step for an action.
     /// If the command has a text after its target, this text is the first argument,
     /// and the target is named: `rotate_logs("/var/log/*.log", of: workload)`.
-    fn of_action(definition: &Definition) -> Shape {
+    fn of_action(definition: &Definition) -> StepSyntax {
         let subjects = subjects(definition.targets.kinds);
         let is_first = |one: &&catalogue::Parameter| {
             one.place == ParameterPosition::AfterTarget && one.kind == catalogue::Kind::Text
@@ -71,17 +71,17 @@ impl Shape {
         let has_event_target = !subjects.is_empty();
         let word = subjects.first().map_or("target", |subject| subject.word());
         let target = match first.is_empty() {
-            true => place(word, Kind::Target(subjects)),
-            false => optional("of", Kind::Target(subjects)),
+            true => place(word, ArgumentKind::Target(subjects)),
+            false => optional("of", ArgumentKind::Target(subjects)),
         };
-        let first = first.iter().map(|one| place(one.name, Kind::Text));
+        let first = first.iter().map(|one| place(one.name, ArgumentKind::Text));
         let mut parameters: Vec<Parameter> = first.chain([target]).collect();
         parameters.extend(rest.into_iter().flat_map(of_parameter));
         if !has_event_target {
-            parameters.push(optional(NAMESPACE, Kind::Text));
+            parameters.push(optional(NAMESPACE, ArgumentKind::Text));
         }
         let name = definition.name.replace('-', "_");
-        Shape { name, parameters, risk: definition.risk, is_action: true }
+        StepSyntax { name, parameters, risk: definition.risk, is_action: true }
     }
 
     /// Returns an example for error messages, such as `scale(workload, replicas: +1, [max: 1])`.
@@ -91,15 +91,15 @@ impl Shape {
             .iter()
             .map(|parameter| {
                 let value = match &parameter.kind {
-                    Kind::Target(subjects) => {
+                    ArgumentKind::Target(subjects) => {
                         subjects.first().map_or("\"name\"", |subject| subject.word()).into()
                     }
-                    Kind::Text => "\"…\"".into(),
-                    Kind::Count => "1".into(),
-                    Kind::Change => "+1".into(),
-                    Kind::Duration => "1m".into(),
-                    Kind::Choice(words) => format!("\"{}\"", words.first().unwrap_or(&"…")),
-                    Kind::Switch => "true".into(),
+                    ArgumentKind::Text => "\"…\"".into(),
+                    ArgumentKind::Count => "1".into(),
+                    ArgumentKind::Change => "+1".into(),
+                    ArgumentKind::Duration => "1m".into(),
+                    ArgumentKind::Choice(words) => format!("\"{}\"", words.first().unwrap_or(&"…")),
+                    ArgumentKind::Switch => "true".into(),
                 };
                 match (parameter.by_place, parameter.required) {
                     (true, true) => value,
@@ -116,27 +116,34 @@ impl Shape {
 /// All steps that healing rules can use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Catalogue {
-    shapes: Vec<Shape>,
+    shapes: Vec<StepSyntax>,
 }
 
 impl Catalogue {
     pub fn standard() -> Catalogue {
-        let own = |name: &str, parameters| Shape {
+        let own = |name: &str, parameters| StepSyntax {
             name: name.into(),
             parameters,
             risk: Risk::Low,
             is_action: false,
         };
-        let message =
-            || vec![place("room", Kind::Text), Parameter { required: false, ..place("text", Kind::Text) }];
-        let workload = place("workload", Kind::Target(vec![Subject::Workload]));
+        let message = || {
+            vec![
+                place("room", ArgumentKind::Text),
+                Parameter { required: false, ..place("text", ArgumentKind::Text) },
+            ]
+        };
+        let workload = place("workload", ArgumentKind::Target(vec![Subject::Workload]));
         let own = [
-            own(SCALE_UP, vec![workload, Parameter { required: true, ..optional("replicas", Kind::Count) }]),
+            own(
+                SCALE_UP,
+                vec![workload, Parameter { required: true, ..optional("replicas", ArgumentKind::Count) }],
+            ),
             own("notify", message()),
             own("escalate", message()),
         ];
         let definitions = built_in().iter().map(|action| action.definition());
-        let actions = definitions.filter(|one| one.is_for_rules()).map(Shape::of_action);
+        let actions = definitions.filter(|one| one.is_for_rules()).map(StepSyntax::of_action);
         Catalogue { shapes: actions.chain(own).collect() }
     }
 
@@ -145,16 +152,16 @@ impl Catalogue {
     pub fn with(&self, runbooks: &[Runbook]) -> Catalogue {
         let shape = |runbook: &Runbook| {
             let action = runbook.clone().load();
-            Shape { is_action: false, ..Shape::of_action(action.definition()) }
+            StepSyntax { is_action: false, ..StepSyntax::of_action(action.definition()) }
         };
         Catalogue { shapes: self.shapes.iter().cloned().chain(runbooks.iter().map(shape)).collect() }
     }
 
-    pub fn shape(&self, name: &str) -> Option<&Shape> {
+    pub fn shape(&self, name: &str) -> Option<&StepSyntax> {
         self.shapes.iter().find(|shape| shape.name == name)
     }
 
-    pub fn shapes(&self) -> &[Shape] {
+    pub fn shapes(&self) -> &[StepSyntax] {
         &self.shapes
     }
 }
@@ -163,8 +170,8 @@ impl Catalogue {
 /// For a CronJob or Job, it starts a run unless one is active.
 const SCALE_UP: &str = "scale_up";
 
-/// Returns the action for a step of a rule, and its parameters by name.
-/// `target` has the form `deploy/checkout`. Errors are readable.
+/// Returns the action for a step of a rule, and its parameters by name. `target` has the form
+/// `deploy/checkout`. Errors are messages for users.
 pub fn action_of(
     step: &str,
     target: &str,
@@ -179,7 +186,7 @@ pub fn action_of(
             return Ok((action("scale")?, given(json!({"replicas": replicas, "at_least": true}))));
         }
         if *replicas != 1 {
-            return Err(format!("{target} runs once at a time; write replicas: 1"));
+            return Err(format!("{target} can have only one run at a time; write `replicas: 1`"));
         }
         return Ok((action("run-job")?, given(json!({"unless_running": true}))));
     }
@@ -214,30 +221,33 @@ fn halves(one: &catalogue::Parameter) -> Option<(&'static str, &'static str)> {
 }
 
 fn of_parameter(one: &catalogue::Parameter) -> Vec<Parameter> {
-    let parameter = |name: &str, kind: Kind| Parameter {
+    let parameter = |name: &str, kind: ArgumentKind| Parameter {
         alias: one.alias,
         required: one.is_required,
         ..optional(name, kind)
     };
     if let Some((key, value)) = halves(one) {
-        return vec![parameter(key, Kind::Text), parameter(value, Kind::Text)];
+        return vec![parameter(key, ArgumentKind::Text), parameter(value, ArgumentKind::Text)];
     }
     let kind = match one.kind {
-        catalogue::Kind::Text | catalogue::Kind::KeyValue(..) => Kind::Text,
-        catalogue::Kind::Count(_) => Kind::Count,
-        catalogue::Kind::Change => Kind::Change,
-        catalogue::Kind::Duration(_) => Kind::Duration,
-        catalogue::Kind::Choice(words) => Kind::Choice(words),
-        catalogue::Kind::Switch => Kind::Switch,
+        catalogue::Kind::Text
+        | catalogue::Kind::Person
+        | catalogue::Kind::NextClusters
+        | catalogue::Kind::KeyValue(..) => ArgumentKind::Text,
+        catalogue::Kind::Count(_) => ArgumentKind::Count,
+        catalogue::Kind::Change => ArgumentKind::Change,
+        catalogue::Kind::Duration(_) => ArgumentKind::Duration,
+        catalogue::Kind::Choice(words) => ArgumentKind::Choice(words),
+        catalogue::Kind::Switch => ArgumentKind::Switch,
     };
     vec![parameter(&one.field(), kind)]
 }
 
-fn place(name: &str, kind: Kind) -> Parameter {
+fn place(name: &str, kind: ArgumentKind) -> Parameter {
     Parameter { required: true, by_place: true, ..optional(name, kind) }
 }
 
-fn optional(name: &str, kind: Kind) -> Parameter {
+fn optional(name: &str, kind: ArgumentKind) -> Parameter {
     Parameter { name: name.into(), alias: None, kind, required: false, by_place: false }
 }
 

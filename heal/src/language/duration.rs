@@ -20,7 +20,8 @@ pub fn show(duration: Duration) -> String {
     if text.is_empty() { "0s".into() } else { text }
 }
 
-/// Parses a duration. Each unit can occur once, and larger units come first. Errors are readable.
+/// Parses a duration. Each unit can occur once, and larger units come first. Errors are messages
+/// for users.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let mut rest = text;
     let mut units = UNITS.as_slice();

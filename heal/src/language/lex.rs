@@ -1,7 +1,7 @@
 //! The lexer: splits the text of a rule file into tokens. It never fails.
 //! Invalid text becomes a [`TokenKind::Bad`] token and a problem.
 
-use super::ast::Line;
+use super::ast::Trivia;
 use super::problem::{Problems, shown};
 use super::{Problem, Span, duration, size};
 use std::{fmt, time::Duration};
@@ -16,7 +16,7 @@ pub(super) struct Token<'s> {
     pub kind: TokenKind<'s>,
     pub span: Span,
     /// Comments on the lines before this token.
-    pub before: Vec<Line>,
+    pub before: Vec<Trivia>,
     /// A comment after this token on the same line.
     pub after: Option<String>,
     /// The indentation of the line, if this is its first token.
@@ -61,7 +61,7 @@ const SIGNS: [&str; 20] = [
     "->", "==", "!=", "=~", "!~", "<=", ">=", "<", ">", "{", "}", "[", "]", "(", ")", ",", ":", ".", "+", "-",
 ];
 
-type Input<'s> = LocatingSlice<&'s str>;
+type LexerInput<'s> = LocatingSlice<&'s str>;
 
 /// Splits a text into tokens. The last token is always [`TokenKind::End`].
 pub(super) fn lex<'s>(source: &'s str, problems: &mut Problems) -> Vec<Token<'s>> {
@@ -84,7 +84,7 @@ pub(super) fn lex<'s>(source: &'s str, problems: &mut Problems) -> Vec<Token<'s>
 }
 
 struct Gap {
-    comments: Vec<Line>,
+    comments: Vec<Trivia>,
     indent: Option<usize>,
 }
 
@@ -95,7 +95,7 @@ pub(super) fn turns_direction(letter: char) -> bool {
 
 /// Reads spaces and comments before a token. A comment on the same line as the previous token
 /// belongs to that token. After an opening bracket, it belongs to the first item instead.
-fn gap<'s>(input: &mut Input<'s>, tokens: &mut [Token<'s>]) -> Gap {
+fn gap<'s>(input: &mut LexerInput<'s>, tokens: &mut [Token<'s>]) -> Gap {
     let mut gap = Gap { comments: Vec::new(), indent: tokens.is_empty().then_some(0) };
     loop {
         let spaces: &str =
@@ -106,8 +106,8 @@ fn gap<'s>(input: &mut Input<'s>, tokens: &mut [Token<'s>]) -> Gap {
         } else if let Some(indent) = &mut gap.indent {
             *indent += spaces.len();
         }
-        if lines > 1 && !gap.comments.is_empty() && gap.comments.last() != Some(&Line::Blank) {
-            gap.comments.push(Line::Blank);
+        if lines > 1 && !gap.comments.is_empty() && gap.comments.last() != Some(&Trivia::Blank) {
+            gap.comments.push(Trivia::Blank);
         }
         let sign: Option<&str> = opt::<_, _, EmptyError, _>(winnow::combinator::alt(("#", "//")))
             .parse_next(input)
@@ -127,12 +127,12 @@ fn gap<'s>(input: &mut Input<'s>, tokens: &mut [Token<'s>]) -> Gap {
             {
                 token.after = Some(comment);
             }
-            _ => gap.comments.push(Line::Comment(comment)),
+            _ => gap.comments.push(Trivia::Comment(comment)),
         }
     }
 }
 
-fn token<'s>(input: &mut Input<'s>, problems: &mut Problems) -> TokenKind<'s> {
+fn token<'s>(input: &mut LexerInput<'s>, problems: &mut Problems) -> TokenKind<'s> {
     let start = input.current_token_start();
     let first = input.chars().next().unwrap_or_default();
     if first == '"' {
@@ -172,13 +172,13 @@ fn token<'s>(input: &mut Input<'s>, problems: &mut Problems) -> TokenKind<'s> {
     TokenKind::Bad
 }
 
-fn word<'s>(input: &mut Input<'s>) -> Option<&'s str> {
+fn word<'s>(input: &mut LexerInput<'s>) -> Option<&'s str> {
     take_while::<_, _, EmptyError>(1.., |c: char| c.is_alphanumeric() || c == '_').parse_next(input).ok()
 }
 
 /// Reads a number, percentage, duration or size, such as `0.05`, `1e-3`,
 /// `99.9%`, `1h30m` or `64MiB`.
-fn number<'s>(input: &mut Input<'s>, problems: &mut Problems) -> TokenKind<'s> {
+fn number<'s>(input: &mut LexerInput<'s>, problems: &mut Problems) -> TokenKind<'s> {
     let start = input.current_token_start();
     let digits = |c: char| c.is_ascii_digit();
     let exponent = (one_of(['e', 'E']), opt(one_of(['+', '-'])), take_while(1.., digits));
@@ -213,7 +213,7 @@ fn number<'s>(input: &mut Input<'s>, problems: &mut Problems) -> TokenKind<'s> {
 }
 
 /// Reads a text in double quotes. It must end on the same line.
-fn text<'s>(input: &mut Input<'s>, problems: &mut Problems) -> TokenKind<'s> {
+fn text<'s>(input: &mut LexerInput<'s>, problems: &mut Problems) -> TokenKind<'s> {
     let start = input.current_token_start();
     let mut value = String::new();
     let mut good = true;
@@ -243,7 +243,7 @@ fn text<'s>(input: &mut Input<'s>, problems: &mut Problems) -> TokenKind<'s> {
             _ => {
                 let span = Span { start, end: at };
                 problems.push(
-                    Problem::error(span, "this text does not end")
+                    Problem::error(span, "this text has no closing quote")
                         .label("it begins here")
                         .help("close it with `\"` on the same line; a line break inside is written `\\n`"),
                 );
@@ -254,7 +254,7 @@ fn text<'s>(input: &mut Input<'s>, problems: &mut Problems) -> TokenKind<'s> {
 }
 
 /// Reads the rest of an escape sequence. The backslash has already been read.
-fn escape(input: &mut Input<'_>) -> Result<char, String> {
+fn escape(input: &mut LexerInput<'_>) -> Result<char, String> {
     const KNOWN: &str = "valid escapes are `\\\"`, `\\\\`, `\\n`, `\\t`, `\\r` and `\\u{e9}`";
     let letter = match input.chars().next() {
         None | Some('\n') => return Err(KNOWN.into()),

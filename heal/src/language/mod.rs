@@ -31,12 +31,12 @@ mod size;
 mod span;
 mod suggest;
 
-pub use catalogue::{Catalogue, Kind, NAMESPACE, Parameter, Shape, action_of};
+pub use catalogue::{ArgumentKind, Catalogue, NAMESPACE, Parameter, StepSyntax, action_of};
 pub use check::check;
 pub use duration::{parse as parse_duration, show as show_duration};
 pub use format::format;
 pub use parse::parse;
-pub use problem::{Level, Problem};
+pub use problem::{Problem, ProblemLevel};
 pub use span::{At, Span};
 
 pub(crate) use format::{

@@ -7,10 +7,11 @@ use regex::{Regex, RegexBuilder};
 /// Maximum size of a compiled regular expression in bytes. For example, `\w{1000}` is too large.
 const LARGEST: usize = 256 * 1024;
 
-/// Compiles an expression that can match anywhere in a text. Errors are readable and have one line.
+/// Compiles an expression that can match anywhere in a text. Errors are one-line messages for
+/// users.
 pub fn search(pattern: &str) -> Result<Regex, String> {
     if pattern.len() > LONGEST_PATTERN {
-        return Err(format!("a regular expression has at most {LONGEST_PATTERN} bytes"));
+        return Err(format!("a regular expression can have at most {LONGEST_PATTERN} bytes"));
     }
     RegexBuilder::new(pattern).size_limit(LARGEST).dfa_size_limit(LARGEST).nest_limit(50).build().map_err(
         |error| match error {

@@ -6,7 +6,7 @@ use annotate_snippets::{AnnotationKind, Group, Level as Shown, Renderer, Snippet
 use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Level {
+pub enum ProblemLevel {
     /// The file is valid, but probably does not do what its author wants.
     Warning,
     /// The file is not valid. Petrel continues to use the old rules.
@@ -15,7 +15,7 @@ pub enum Level {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    pub level: Level,
+    pub level: ProblemLevel,
     pub span: Span,
     pub message: String,
     /// A text to show next to the marked code. Can be empty.
@@ -29,7 +29,7 @@ pub struct Problem {
 impl Problem {
     pub fn error(span: Span, message: impl Into<String>) -> Problem {
         Problem {
-            level: Level::Error,
+            level: ProblemLevel::Error,
             span,
             message: message.into(),
             label: String::new(),
@@ -39,7 +39,7 @@ impl Problem {
     }
 
     pub fn warning(span: Span, message: impl Into<String>) -> Problem {
-        Problem { level: Level::Warning, ..Problem::error(span, message) }
+        Problem { level: ProblemLevel::Warning, ..Problem::error(span, message) }
     }
 
     pub fn label(self, label: impl Into<String>) -> Problem {
@@ -64,8 +64,8 @@ impl Problem {
     pub fn render(&self, file: &str, source: &str, colour: bool) -> String {
         let (file, source) = (&tame(file), &tame(source));
         let level = match self.level {
-            Level::Error => Shown::ERROR,
-            Level::Warning => Shown::WARNING,
+            ProblemLevel::Error => Shown::ERROR,
+            ProblemLevel::Warning => Shown::WARNING,
         };
         let renderer = if colour { Renderer::styled() } else { Renderer::plain() };
         let mut snippet = Snippet::source(source.as_str()).path(file.as_str()).annotation(

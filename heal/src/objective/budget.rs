@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
 
-/// A quarter of a day in seconds. Petrel stores one request rate for each.
+/// Six hours in seconds. Petrel stores one request rate for each such quarter of a day.
 pub(super) const QUARTER: i64 = 6 * 3600;
 const THREE_DAYS: usize = 12;
 /// An error budget is unknown if its last measurement is older than this.
@@ -34,7 +34,7 @@ const ALARMS: [Alarm; 3] = [
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Alarm {
     pub severity: u8,
-    /// The burn rate from which the alarm applies.
+    /// The lowest burn rate that triggers the alarm.
     burn: f64,
     /// The index of the long window in [`Budget::burn`].
     pub long: usize,
@@ -53,7 +53,7 @@ pub(super) struct Rate {
 
 /// The measurements for an objective, as stored in the database.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Record {
+pub(super) struct ObjectiveRecord {
     /// The queries for good requests and for all requests.
     /// If they change, the old measurements are deleted.
     pub promql: [String; 2],
@@ -84,7 +84,11 @@ pub struct Budget {
 
 impl Budget {
     /// Computes the budget from the measurements. Errors say why it is unknown.
-    pub(super) fn new(objective: &Objective, record: &Record, now: Timestamp) -> Result<Budget, String> {
+    pub(super) fn new(
+        objective: &Objective,
+        record: &ObjectiveRecord,
+        now: Timestamp,
+    ) -> Result<Budget, String> {
         let why = || record.error.clone().unwrap_or_else(|| "not measured in the last 10 minutes".into());
         let at = record.at.filter(|at| now.duration_since(*at) < FRESH).ok_or_else(why)?;
         let since = (record.since, (at.as_second() - record.until) as f64);
@@ -175,19 +179,19 @@ mod tests {
 
     /// Creates measurements. `past` is the share of failed requests in 30 days,
     /// and `recent` their share in the periods of [`WINDOWS`].
-    fn record(past: f64, recent: [f64; 4]) -> Record {
+    fn record(past: f64, recent: [f64; 4]) -> ObjectiveRecord {
         let rate = |failed: f64| Rate { good: 50.0 * (1.0 - failed), total: 50.0 };
-        Record {
+        ObjectiveRecord {
             past: vec![rate(past); 120],
             until: now().as_second() - QUARTER,
             since: rate(recent[3]),
             recent: recent.map(rate),
             at: Some(now()),
-            ..Record::default()
+            ..ObjectiveRecord::default()
         }
     }
 
-    fn budget(record: &Record, at: Timestamp) -> Result<String, String> {
+    fn budget(record: &ObjectiveRecord, at: Timestamp) -> Result<String, String> {
         Budget::new(&objective(), record, at).map(|budget| budget.to_string())
     }
 
@@ -211,8 +215,8 @@ mod tests {
         assert_eq!(budget(&record, minute(10)), Err("not measured in the last 10 minutes".into()));
         record.error = Some("prometheus is down".into());
         assert_eq!(budget(&record, minute(10)), Err("prometheus is down".into()));
-        assert!(budget(&Record::default(), now()).is_err());
-        let empty = Record { past: Vec::new(), since: Rate::default(), ..record.clone() };
+        assert!(budget(&ObjectiveRecord::default(), now()).is_err());
+        let empty = ObjectiveRecord { past: Vec::new(), since: Rate::default(), ..record.clone() };
         assert_eq!(budget(&empty, now()), Err("there were no requests".into()));
         record.past.iter_mut().chain([&mut record.since]).for_each(|rate| rate.good = 0.0);
         assert!(budget(&record, now()).unwrap_err().contains("the query is probably wrong"));

@@ -2,7 +2,7 @@
 
 use crate::language::{ast, show_duration};
 use actions::glob;
-use actions::metric::{MetricError, Prometheus, Scope};
+use actions::metric::{MetricError, MetricScope, Prometheus};
 use actions::objects::parse_target;
 use ledger::{Result, Target};
 use std::time::Duration;
@@ -63,7 +63,7 @@ impl Objective {
         window: Duration,
     ) -> Result<[String; 2], MetricError> {
         let Target { kind, namespace, name, .. } = &self.target;
-        let scope = Scope { kind, namespace: namespace.as_deref().unwrap_or_default(), name };
+        let scope = MetricScope { kind, namespace: namespace.as_deref().unwrap_or_default(), name };
         if let Some(queries) = &self.queries {
             return Ok(queries.each_ref().map(|query| prometheus.query(query, scope, window)));
         }

@@ -49,7 +49,7 @@ pub(super) fn load(
     now: Timestamp,
 ) -> Event {
     let (rate, expected) = (digits(rate), digits(usual.expected));
-    let text = format!("{rate} requests per second, and {expected} are usual at this time.");
+    let text = format!("{rate} requests per second; the usual rate at this time is {expected}.");
     event(objective, LOAD, Severity::WARNING.number(), since, text, now)
 }
 

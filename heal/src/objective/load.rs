@@ -6,14 +6,14 @@ use actions::metric::{Band, Prometheus, Usual};
 use jiff::{SignedDuration, Timestamp};
 use std::time::Duration;
 
-/// A load that leaves its forecast range, or returns to it, counts only after this time.
+/// How long the load must stay outside its forecast range to start an alert, or inside to end it.
 const LASTING: SignedDuration = SignedDuration::from_mins(15);
 /// Each value of the load history is a mean over this time.
 const STEP: Duration = Duration::from_secs(300);
 
 /// The load of a workload, and its forecast range.
 #[derive(Default)]
-pub(super) struct Load {
+pub(super) struct WorkloadLoad {
     /// The forecast uses only values from before this time.
     origin: Option<Timestamp>,
     band: Option<Band>,
@@ -21,11 +21,10 @@ pub(super) struct Load {
     turned: Option<Timestamp>,
 }
 
-impl Load {
-    /// Updates the forecast every six hours. While an alert is active,
-    /// the forecast uses only values from before `reported`, the start of the alert.
-    /// Otherwise it would learn the unusual load. If an update fails,
-    /// the old forecast stays until the next one, because each attempt reads weeks of data.
+impl WorkloadLoad {
+    /// Updates the forecast every six hours. While an alert is active, the forecast uses only
+    /// values from before `reported`, the start of the alert. Otherwise it would learn the unusual
+    /// load. A failed update is not retried early, because each attempt reads weeks of data.
     pub async fn forecast(
         &mut self,
         objective: &Objective,
@@ -45,8 +44,8 @@ impl Load {
         }
     }
 
-    /// Returns since when the load is unusual, and which load is usual now.
-    /// Returns `None` if the load is usual, or if there is no forecast.
+    /// Returns when the load became unusual, and the expected load. Returns `None` if the load is
+    /// usual, or if there is no forecast.
     pub fn judge(
         &mut self,
         load: f64,
@@ -58,8 +57,8 @@ impl Load {
     }
 }
 
-/// Returns since when the load is unusual. Changes that last shorter than [`LASTING`] do not count.
-/// `turned` is the time of the last change, and `reported` the start of the active alert.
+/// Returns when the load became unusual. Ignores changes shorter than [`LASTING`]. `turned` is the
+/// time of the last change, and `reported` the start of the active alert.
 fn since(
     turned: &mut Option<Timestamp>,
     is_unusual: bool,

@@ -1,7 +1,7 @@
 //! Measures the requests of an objective with Prometheus.
 //! This needs two queries per minute, and two more every six hours.
 
-use super::budget::{QUARTER, Rate, Record, WINDOWS, quarters};
+use super::budget::{ObjectiveRecord, QUARTER, Rate, WINDOWS, quarters};
 use super::definition::Objective;
 use actions::metric::{Measured, MetricError, Prometheus, Range, SETTLED};
 use jiff::Timestamp;
@@ -12,20 +12,20 @@ use std::time::Duration;
 /// Maximum number of quarters of a day to read with one query.
 /// More could take too long for a service with many pods.
 const AT_ONCE: i64 = 12;
-/// The label that says to which window a sample in the result belongs.
+/// The label that identifies the window of a sample in the query result.
 const WINDOW: &str = "window";
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(super) enum MeasureError {
     #[error(transparent)]
     Metric(#[from] MetricError),
     #[error("Prometheus returned a partial result: {0}")]
     Partial(String),
 }
 
-fn complete<T>(measured: Measured<T>) -> Result<T, Failure> {
+fn complete<T>(measured: Measured<T>) -> Result<T, MeasureError> {
     match measured.warnings.into_iter().next() {
-        Some(warning) => Err(Failure::Partial(warning)),
+        Some(warning) => Err(MeasureError::Partial(warning)),
         None => Ok(measured.data),
     }
 }
@@ -35,12 +35,12 @@ fn complete<T>(measured: Measured<T>) -> Result<T, Failure> {
 pub(super) async fn measure(
     objective: &Objective,
     prometheus: &Prometheus,
-    record: &mut Record,
+    record: &mut ObjectiveRecord,
     now: Timestamp,
-) -> Result<(), Failure> {
+) -> Result<(), MeasureError> {
     let promql = objective.promql(prometheus, Duration::from_secs(QUARTER as u64))?;
     if record.promql != promql {
-        *record = Record { promql, ..Record::default() };
+        *record = ObjectiveRecord { promql, ..ObjectiveRecord::default() };
     }
     while let Some(range) = missing(record, quarters(objective.period) as i64, now) {
         if range.start() > record.until + QUARTER {
@@ -68,7 +68,7 @@ pub(super) async fn measure(
 
 /// Returns the next range of quarters to read, or `None` if the record is complete.
 /// `most` is the number of quarters in the period of the objective.
-fn missing(record: &Record, most: i64, now: Timestamp) -> Option<Range> {
+fn missing(record: &ObjectiveRecord, most: i64, now: Timestamp) -> Option<Range> {
     let newest = (now - SETTLED).as_second().div_euclid(QUARTER) * QUARTER;
     let first = (record.until + QUARTER).max(newest - (most - 1) * QUARTER);
     let last = newest.min(first + (AT_ONCE - 1) * QUARTER);
@@ -87,7 +87,7 @@ async fn rates<const N: usize>(
     prometheus: &Prometheus,
     windows: [Duration; N],
     now: Timestamp,
-) -> Result<[Rate; N], Failure> {
+) -> Result<[Rate; N], MeasureError> {
     let (mut good, mut total) = (Vec::new(), Vec::new());
     for (place, window) in windows.into_iter().enumerate() {
         let named = |query| format!("label_replace({query}, \"{WINDOW}\", \"{place}\", \"\", \"\")");
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn a_new_objective_reads_its_whole_period_in_pieces_and_then_each_quarter_once() {
         let now = Timestamp::from_second(1_000 * QUARTER + 300).unwrap();
-        let mut record = Record::default();
+        let mut record = ObjectiveRecord::default();
         let mut read = Vec::new();
         while let Some(range) = missing(&record, 30, now) {
             read.push((range.start() / QUARTER, range.end() / QUARTER));

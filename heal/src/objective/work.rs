@@ -1,16 +1,16 @@
 //! Workers for objectives: one replica measures them, and every replica reads the results.
 
-use super::budget::{Budget, Record};
+use super::budget::{Budget, ObjectiveRecord};
 use super::definition::Objective;
 use super::event;
 use super::event::{BURN, LOAD};
 use super::known::ObjectiveState;
-use super::load::Load;
+use super::load::WorkloadLoad;
 use super::measure::measure;
 use crate::event::Event;
 use crate::healer::Healer;
 use actions::metric::Prometheus;
-use actions::policy::Budgets;
+use actions::policy::ErrorBudgets;
 use futures::future::{join_all, pending};
 use jiff::Timestamp;
 use ledger::{MeasuredObjective, Result, Ticker, supervise};
@@ -59,7 +59,7 @@ pub async fn read(healer: &Healer) {
         ObjectiveState { objective, budget }
     };
     let states: Vec<ObjectiveState> = objectives.into_iter().map(state).collect();
-    let mut budgets = Budgets::new();
+    let mut budgets = ErrorBudgets::new();
     for ObjectiveState { objective, budget } in &states {
         let left = budget.as_ref().ok().map(Budget::percent);
         let lowest = budgets.entry(objective.target.key()).or_insert(left);
@@ -70,7 +70,7 @@ pub async fn read(healer: &Healer) {
 }
 
 /// Reads a stored record. Ignores a record that another version of Petrel stored in another format.
-fn record(doc: Option<serde_json::Value>) -> Record {
+fn record(doc: Option<serde_json::Value>) -> ObjectiveRecord {
     doc.and_then(|doc| serde_json::from_value(doc).ok()).unwrap_or_default()
 }
 
@@ -116,7 +116,11 @@ async fn measure_regularly(healer: &Healer, cluster: &str) {
 
 /// Measures the objectives of a cluster once, and stores events about problems.
 /// Returns whether any objective could be measured. `loads` contains the load of each workload.
-async fn measure_cluster(healer: &Healer, cluster: &str, loads: &mut HashMap<String, Load>) -> Result<bool> {
+async fn measure_cluster(
+    healer: &Healer,
+    cluster: &str,
+    loads: &mut HashMap<String, WorkloadLoad>,
+) -> Result<bool> {
     let Ok(here) = healer.clusters.get(cluster) else { return Ok(true) };
     let ledger = &healer.ledger;
     let objectives = Objective::all(&healer.rules.current().objectives, &[cluster.to_string()]);
@@ -163,7 +167,7 @@ async fn measure_cluster(healer: &Healer, cluster: &str, loads: &mut HashMap<Str
 async fn unusual(
     objective: &Objective,
     prometheus: &Prometheus,
-    load: &mut Load,
+    load: &mut WorkloadLoad,
     rate: f64,
     active: &[Event],
     now: Timestamp,

@@ -3,14 +3,14 @@
 use crate::{event::Event, incident::Incident};
 use ledger::Actor;
 
-/// Returns the actor that submits requests for an event, such as `alert:DiskFull`.
-/// Names of events come from outside, so characters that actors cannot have become `_`.
+/// Returns the actor that submits requests for an event, such as `alert:DiskFull`. Event names are
+/// untrusted input, so `_` replaces each character that is invalid in an actor.
 pub fn actor(event_name: &str) -> Actor {
     let name: String =
         event_name.chars().take(150).map(|c| if c.is_ascii_graphic() { c } else { '_' }).collect();
     let name = if name.is_empty() { "unnamed".to_string() } else { name };
     // An actor has at most 200 printable ASCII characters.
-    format!("alert:{name}").parse().unwrap_or_else(|_| unreachable!("every such text is an actor"))
+    format!("alert:{name}").parse().unwrap_or_else(|_| unreachable!("the sanitized name is a valid actor"))
 }
 
 /// Returns the actor for an incident. It has the name of one of the incident's alerts.

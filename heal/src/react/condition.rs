@@ -5,11 +5,11 @@ use crate::event::Event;
 use crate::healer::Healer;
 use crate::language::ast::{Condition, Pod, Subject, Which};
 use crate::language::pattern;
-use crate::rules::{ConditionResult, Observation, Outcome};
+use crate::rules::{ConditionResult, Observation, Truth};
 use actions::cluster::{Cluster, Clusters};
 use actions::lines::Matching;
 use actions::metric::{Measured, Range, Reading};
-use actions::runner::{Health, health};
+use actions::runner::{TargetHealth, health};
 use actions::{lines, owner, script};
 use jiff::Timestamp;
 use ledger::Result;
@@ -60,9 +60,9 @@ async fn find(healer: &Healer, condition: &Condition, event: &Event) -> Observat
 }
 
 /// Runs a command and returns its output. The command runs in a pod if the rule names one.
-/// Otherwise it runs on the node of the event, or in the sandbox if the event names no node.
-/// If the node cannot be reached, it fails: in the sandbox,
-/// a command such as `df` would check the wrong disk.
+/// Otherwise it runs on the node of the event, or in the sandbox if the event names no node. Fails
+/// if the node is unreachable. The sandbox is no fallback, because `df` would check the wrong disk
+/// there.
 async fn exec(healer: &Healer, pod: Option<&Pod>, line: &str, event: &Event) -> Result<String, String> {
     let actor = super::audit::actor(&event.name);
     let _turn = healer.scripts.acquire().await.map_err(|error| error.to_string())?;
@@ -185,7 +185,7 @@ fn cluster(clusters: &Clusters, event: &Event) -> Result<Cluster, String> {
 /// Checks whether the event's workload is completely rolled out and healthy, for `rollout healthy`.
 pub async fn rollout(healer: &Healer, event: &Event) -> ConditionResult {
     let Some(workload) = &event.subject.workload else {
-        return ConditionResult { outcome: Outcome::Unknown, why: "the event names no workload".into() };
+        return ConditionResult { outcome: Truth::Unknown, why: "the event names no workload".into() };
     };
     let looked = match cluster(&healer.clusters, event) {
         Ok(cluster) => {
@@ -193,14 +193,14 @@ pub async fn rollout(healer: &Healer, event: &Event) -> ConditionResult {
             let look = health(&cluster, namespace, &workload.kind, &workload.name);
             tokio::time::timeout(TIMEOUT, look)
                 .await
-                .unwrap_or_else(|_| Health::Unknown("no answer in time".into()))
+                .unwrap_or_else(|_| TargetHealth::Unknown("no answer in time".into()))
         }
-        Err(why) => Health::Unknown(why),
+        Err(why) => TargetHealth::Unknown(why),
     };
     match looked {
-        Health::Healthy => ConditionResult { outcome: Outcome::Yes, why: String::new() },
-        Health::Unhealthy(why) => ConditionResult { outcome: Outcome::No, why },
-        Health::Unknown(why) => ConditionResult { outcome: Outcome::Unknown, why },
+        TargetHealth::Healthy => ConditionResult { outcome: Truth::Yes, why: String::new() },
+        TargetHealth::Unhealthy(why) => ConditionResult { outcome: Truth::No, why },
+        TargetHealth::Unknown(why) => ConditionResult { outcome: Truth::Unknown, why },
     }
 }
 

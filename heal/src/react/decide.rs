@@ -8,10 +8,10 @@ use super::update::{escalate, submits_next};
 use crate::event::{Event, Fingerprint};
 use crate::healer::Rooms;
 use crate::incident::{
-    Alert, Attempt, Brake, Braked, Caps, Course, Handling, Next, Reaction, Reason, Situation, Task,
+    Alert, Brake, Braked, Caps, Course, Handling, HealingAttempt, Next, Reaction, Reason, Situation, Task,
     VerifyClause, hides, past, react,
 };
-use crate::rules::{ConditionResult, Judgement, Outcome, Proposal, Rule, RuleFacts, Rules, Verdict};
+use crate::rules::{ConditionResult, Judgement, ProposedSteps, Rule, RuleFacts, RuleVerdict, Rules, Truth};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{HealingChange, HealingEntry, HealingState, RequestId};
 use serde_json::json;
@@ -24,14 +24,14 @@ const IDLE: SignedDuration = SignedDuration::from_mins(10);
 
 /// The data from clusters and metrics that the decision needs.
 #[derive(Default)]
-pub struct Facts {
+pub struct HealingFacts {
     /// Results of the `when` conditions, by alert and rule title.
     pub answers: HashMap<(Fingerprint, String), Vec<ConditionResult>>,
     /// Number of replicas of the workload of each alert.
     pub replicas: HashMap<Fingerprint, u32>,
 }
 
-pub enum Decision {
+pub enum HealingDecision {
     /// Write nothing, because the incident has ended or another replica has started a rule.
     Nothing,
     /// No rule acts now. Store the reason and when to check again.
@@ -43,7 +43,7 @@ pub enum Decision {
 pub struct Decider<'a> {
     pub state: &'a HealingState,
     pub rules: &'a Rules,
-    pub facts: &'a Facts,
+    pub facts: &'a HealingFacts,
     pub rooms: &'a Rooms,
     /// The id for the first request of a rule.
     pub request: RequestId,
@@ -53,26 +53,26 @@ pub struct Decider<'a> {
 impl Decider<'_> {
     /// Tries the rules for each active alert. Only the first rule that applies can act.
     /// If it may not act now, no other rule is tried.
-    pub fn decide(&self) -> Decision {
+    pub fn decide(&self) -> HealingDecision {
         let HealingState { incident, handling, alerts, .. } = self.state;
         if incident.end.is_some() || handling.course.is_some() {
-            return Decision::Nothing;
+            return HealingDecision::Nothing;
         }
         if handling.rests.is_some() || incident.active == 0 {
-            return Decision::Wait(self.change(handling.clone(), IDLE));
+            return HealingDecision::Wait(self.change(handling.clone(), IDLE));
         }
         let mut note = None;
         for (alert, event) in alerts {
             for rule in self.rules.concerned(event) {
                 let judgement = self.judge(rule, event);
-                if judgement.verdict != Verdict::Not {
+                if judgement.verdict != RuleVerdict::Not {
                     return self.apply(&judgement, alert, event);
                 }
                 note.get_or_insert_with(|| why_not(&judgement));
             }
         }
         let note = note.unwrap_or_else(|| "no rule matches".into());
-        Decision::Wait(self.change(Handling { note: Some(note), ..handling.clone() }, RETRY))
+        HealingDecision::Wait(self.change(Handling { note: Some(note), ..handling.clone() }, RETRY))
     }
 
     fn change(&self, handling: Handling, wait: SignedDuration) -> HealingChange {
@@ -88,7 +88,7 @@ impl Decider<'_> {
         rule.judge(event, RuleFacts { answers, past: &past, replicas, now: self.now })
     }
 
-    fn apply(&self, judgement: &Judgement, alert: &Alert, event: &Event) -> Decision {
+    fn apply(&self, judgement: &Judgement, alert: &Alert, event: &Event) -> HealingDecision {
         let (state, rule, now) = (self.state, &judgement.rule, self.now);
         let (incident, handling) = (&state.incident, state.handling.clone());
         let stored = state.brake(rule);
@@ -119,7 +119,7 @@ impl Decider<'_> {
                 let note = Some(format!("rule \"{rule}\" waits: {reason}"));
                 let change = self.change(Handling { note, ..handling }, RETRY);
                 let due_at = ends_at(&reason, silence.map(|silence| silence.until)).unwrap_or(change.due_at);
-                Decision::Wait(HealingChange { brake: changed_brake, due_at, ..change })
+                HealingDecision::Wait(HealingChange { brake: changed_brake, due_at, ..change })
             }
             Reaction::Escalate(reason) => {
                 let why = format!("rule \"{rule}\": {reason}");
@@ -127,7 +127,11 @@ impl Decider<'_> {
                 let mut handling = Handling { note: Some(why.clone()), ..handling };
                 let is_new = handling.called.insert(reason_key(&reason, rule));
                 let change = HealingChange { brake: changed_brake, ..self.change(handling, RETRY) };
-                Decision::Wait(if is_new { escalate(change, self.rooms, &key, &why, None) } else { change })
+                HealingDecision::Wait(if is_new {
+                    escalate(change, self.rooms, &key, &why, None)
+                } else {
+                    change
+                })
             }
             Reaction::Propose { proposal, with_person } => {
                 let reasons: Vec<String> = with_person.iter().map(Reason::to_string).collect();
@@ -136,14 +140,20 @@ impl Decider<'_> {
                     Next::Go(course) => self.start(course, brake, judgement),
                     Next::Over(_) => {
                         let rests = Some(format!("rule \"{rule}\" has no steps"));
-                        Decision::Wait(self.change(Handling { rests, ..handling }, IDLE))
+                        HealingDecision::Wait(self.change(Handling { rests, ..handling }, IDLE))
                     }
                 }
             }
         }
     }
 
-    fn course(&self, rule: &str, alert: &Alert, proposal: &Proposal, with_person: Option<String>) -> Course {
+    fn course(
+        &self,
+        rule: &str,
+        alert: &Alert,
+        proposal: &ProposedSteps,
+        with_person: Option<String>,
+    ) -> Course {
         let verify = proposal.verify.as_ref();
         Course {
             id: self.request,
@@ -165,7 +175,7 @@ impl Decider<'_> {
 
     /// Starts a rule. Before its first request is submitted, this stores the circuit breaker,
     /// the healing attempt and the id of the request.
-    fn start(&self, course: Course, brake: Brake, judgement: &Judgement) -> Decision {
+    fn start(&self, course: Course, brake: Brake, judgement: &Judgement) -> HealingDecision {
         let (incident, now) = (&self.state.incident, self.now);
         let (rule, id, heals) = (course.rule.clone(), course.id, course.heals());
         let because =
@@ -181,22 +191,23 @@ impl Decider<'_> {
         change.entries.push(entry);
         if heals {
             let proposed = incident.clone().proposed(&rule, id, now);
-            // `react` has already checked both conditions. If one of them fails now, start nothing.
+            // `react` has already checked the incident and the circuit breaker. If either refuses
+            // now, do not start the rule.
             let (Ok(proposed), Ok(brake)) = (proposed, brake.begin(now)) else {
-                return Decision::Nothing;
+                return HealingDecision::Nothing;
             };
             let target = incident.group.clone();
-            let attempt = Attempt { rule, target, at: now, healed: false, rolled_back: false };
+            let attempt = HealingAttempt { rule, target, at: now, healed: false, rolled_back: false };
             change.incident = proposed;
             change.brake = Some(brake);
             change.started = Some((id, attempt));
         }
-        Decision::Start(submits_next(change, now))
+        HealingDecision::Start(submits_next(change, now))
     }
 }
 
 fn why_not(judgement: &Judgement) -> String {
-    let miss = judgement.looks.iter().find(|look| look.outcome == Outcome::No);
+    let miss = judgement.looks.iter().find(|look| look.outcome == Truth::No);
     let miss = miss.map_or_else(String::new, |look| match look.why.as_str() {
         "" => format!(": {} is false", look.text),
         why => format!(": {} is false ({why})", look.text),

@@ -3,21 +3,21 @@
 
 use crate::event::Event;
 use crate::healer::Healer;
-use crate::incident::{Handling, Incident, Metric, Seen};
-use crate::intake::messages::{Message, Messages, place_of};
+use crate::incident::{Handling, Incident, MetricEvidence, Seen};
+use crate::intake::messages::{LogMessage, Messages, place_of};
 use crate::intake::patrol::LINES;
 use crate::language::ast::Condition;
 use actions::cluster::Cluster;
 use actions::evidence::{gather, reasons};
-use actions::metric::{Range, Scope};
+use actions::metric::{MetricScope, Range};
 use jiff::Timestamp;
 use ledger::IncidentId;
 use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Limits how many incidents are processed at the same time. With the pause after each,
-/// about ten per second are possible. This protects the cluster in an alert storm.
+/// Limits how many incidents are processed at the same time. With the pause after each incident,
+/// the rate is about ten incidents per second. This protects the cluster in an alert storm.
 static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2));
 const PAUSE: Duration = Duration::from_millis(150);
 /// Maximum number of incidents that wait for evidence. Further incidents get none.
@@ -107,12 +107,12 @@ async fn look(healer: &Healer, event: &Event, now: Timestamp) -> Seen {
 async fn new_messages(healer: &Healer, place: String, now: Timestamp) -> Vec<String> {
     let known = Messages::read(healer.ledger.log_messages(&place).await.unwrap_or_default());
     let new = known.new_since(now - SHOWN).into_iter().filter(|message| !message.is_reported());
-    new.take(MESSAGES).map(|Message { text, .. }| format!("New message: {text}")).collect()
+    new.take(MESSAGES).map(|LogMessage { text, .. }| format!("New message: {text}")).collect()
 }
 
 /// Returns the metric in the condition of a matching rule.
 /// If there is none, returns the CPU usage of the workload.
-async fn metric(healer: &Healer, cluster: &Cluster, event: &Event, now: Timestamp) -> Option<Metric> {
+async fn metric(healer: &Healer, cluster: &Cluster, event: &Event, now: Timestamp) -> Option<MetricEvidence> {
     let prometheus = cluster.prometheus().ok()?;
     let rules = healer.rules.current();
     let mut conditions = rules.concerned(event).into_iter().flat_map(|rule| rule.text.when.iter());
@@ -125,7 +125,7 @@ async fn metric(healer: &Healer, cluster: &Cluster, event: &Event, now: Timestam
         None => {
             let workload = event.subject.workload.as_ref()?;
             let namespace = event.subject.namespace.as_deref()?;
-            let scope = Scope { kind: &workload.kind, namespace, name: &workload.name };
+            let scope = MetricScope { kind: &workload.kind, namespace, name: &workload.name };
             let cpu = prometheus.metric("cpu", scope, STEP).ok()?;
             (format!("{} {}: CPU cores in use", workload.kind, workload.name), cpu.promql, None)
         }
@@ -135,5 +135,5 @@ async fn metric(healer: &Healer, cluster: &Cluster, event: &Event, now: Timestam
         return None;
     }
     let points = measured.data.into_iter().map(|(at, value)| (at, value.is_finite().then_some(value)));
-    Some(Metric { title, points: points.collect(), bound })
+    Some(MetricEvidence { title, points: points.collect(), bound })
 }

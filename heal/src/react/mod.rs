@@ -26,7 +26,7 @@ mod step;
 mod storm;
 mod update;
 
-pub use notice::Notice;
+pub use notice::HealingNotice;
 pub use owners::Owners;
 pub use step::incident_of;
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// A message for a chat room. The crate `bot` draws it as a card.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "healing", rename_all = "snake_case")]
-pub enum Notice {
+pub enum HealingNotice {
     /// People must look at an incident now.
     Escalation {
         incident: Incident,

@@ -2,11 +2,11 @@
 //! or the end of the rule. Writes nothing if another replica has already done this.
 
 use super::audit::actor_of;
-use super::notice::Notice;
+use super::notice::HealingNotice;
 use super::since::since;
 use super::update::{escalate, submits_next};
 use crate::healer::{Healer, Rooms};
-use crate::incident::{Attempt, Course, Handling, HealingResult, Incident, Next, StepEnd};
+use crate::incident::{Course, Handling, HealingAttempt, HealingResult, Incident, Next, StepEnd};
 use crate::rules::Proposed;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
@@ -42,21 +42,21 @@ pub enum StepEvent {
 
 /// What the reconciler does next with an incident.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Progress {
+pub enum NextMove {
     /// Run the next step now.
     Continue,
     /// Wait until the incident is due again.
     Wait,
 }
 
-/// Postpones the incident, unless another replica has continued in the meantime.
+/// Postpones the incident, unless another replica has already advanced it.
 pub async fn pause(
     healer: &Healer,
     id: IncidentId,
     course: &Course,
     until: Timestamp,
     now: Timestamp,
-) -> Result<Progress> {
+) -> Result<NextMove> {
     let none = since(&healer.rules.current(), Vec::new(), now);
     healer
         .ledger
@@ -65,29 +65,30 @@ pub async fn pause(
             (is_current.then(|| HealingChange::new(incident, handling, until)), ())
         })
         .await?;
-    Ok(Progress::Wait)
+    Ok(NextMove::Wait)
 }
 
-/// Records what happened to the current step, unless another replica has continued in the meantime.
+/// Records the result of the current step, unless another replica has already advanced the
+/// incident.
 pub async fn record(
     healer: &Healer,
     id: IncidentId,
     course: &Course,
     event: StepEvent,
     now: Timestamp,
-) -> Result<Progress> {
+) -> Result<NextMove> {
     let none = since(&healer.rules.current(), Vec::new(), now);
     let progress = healer
         .ledger
         .change_incident(id, &none, now, |state| {
             if state.handling.course.as_ref() != Some(course) || state.incident.end.is_some() {
-                return (None, Progress::Wait);
+                return (None, NextMove::Wait);
             }
             let change = follow_up(&healer.rooms, state, course, event, RequestId::new(), now);
-            (Some(change), Progress::Continue)
+            (Some(change), NextMove::Continue)
         })
         .await?;
-    Ok(progress.unwrap_or(Progress::Wait))
+    Ok(progress.unwrap_or(NextMove::Wait))
 }
 
 /// Computes the changes that follow from the result of a step.
@@ -157,7 +158,7 @@ fn follow_up(
                 return escalate(change, rooms, &key, &why, Some(room));
             }
             let (incident, rule) = (change.incident.clone(), course.rule.clone());
-            let notice = json!(Notice::Message { incident, rule, text: text.map(String::from) });
+            let notice = json!(HealingNotice::Message { incident, rule, text: text.map(String::from) });
             let places = rooms.named(room, group.cluster());
             let messages =
                 places.into_iter().map(|place| (format!("told:{key}:{place}"), place, notice.clone()));
@@ -167,7 +168,7 @@ fn follow_up(
     }
 }
 
-/// Adds to the incident when the first request of the rule was approved and started.
+/// Records in the incident the times at which the rule's first request was approved and started.
 fn with_times(incident: Incident, course: &Course, view: &RequestView) -> Incident {
     let request = &view.request;
     let approved = match request.decision {
@@ -227,15 +228,18 @@ fn conclude(
         .attempts
         .into_iter()
         .rfind(|attempt| attempt.rule == *rule && attempt.target == incident.group)
-        .unwrap_or_else(|| Attempt {
+        .unwrap_or_else(|| HealingAttempt {
             rule: rule.clone(),
             target: incident.group.clone(),
             at: now,
             healed: false,
             rolled_back: false,
         });
-    let attempt =
-        Attempt { healed: result == HealingResult::Effective, rolled_back: course.rolled_back, ..attempt };
+    let attempt = HealingAttempt {
+        healed: result == HealingResult::Effective,
+        rolled_back: course.rolled_back,
+        ..attempt
+    };
     let actor = actor_of(&incident).to_string();
     let entry = |kind, body| HealingEntry { kind, actor: actor.clone(), request: Some(course.id), body };
     let mut entries = vec![entry(
@@ -261,7 +265,7 @@ fn conclude(
     };
     let Some(blocked) = blocked else { return change };
     let why = format!(
-        "rule \"{rule}\" did not help {} times in a row and is now blocked for this target; type `unblock {}` to allow it again",
+        "rule \"{rule}\" is blocked for this target after {} attempts in a row did not help; type `unblock {}` to allow it again",
         blocked.ineffective,
         id.short(),
     );

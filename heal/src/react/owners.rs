@@ -15,14 +15,14 @@ const FRESH_WITHOUT_POD: Duration = Duration::from_secs(1);
 /// The timeout for listing pods. After a timeout, the event is grouped by its name and namespace.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-type Pods = Arc<BTreeMap<String, PodPlacement>>;
+type PodPlacements = Arc<BTreeMap<String, PodPlacement>>;
 /// Lists of pods by cluster and namespace, each with the time when it was read.
-type Cache = HashMap<(String, String), (Instant, Pods)>;
+type PodListCache = HashMap<(String, String), (Instant, PodPlacements)>;
 
 /// Finds the owners of pods. Clones share the cache.
 #[derive(Clone, Default)]
 pub struct Owners {
-    cache: Arc<Mutex<Cache>>,
+    cache: Arc<Mutex<PodListCache>>,
 }
 
 impl Owners {
@@ -47,7 +47,13 @@ impl Owners {
         event
     }
 
-    async fn pods(&self, healer: &Healer, cluster: &str, namespace: &str, pod: &str) -> Option<Pods> {
+    async fn pods(
+        &self,
+        healer: &Healer,
+        cluster: &str,
+        namespace: &str,
+        pod: &str,
+    ) -> Option<PodPlacements> {
         let key = (cluster.to_string(), namespace.to_string());
         let cached = self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
         if let Some((read, pods)) = cached {

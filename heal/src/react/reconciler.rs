@@ -1,8 +1,8 @@
 //! The reconciler does the next step for each incident.
 //! Several replicas can run it at the same time, because each incident is claimed with a lease.
 
-use super::decide::{Decider, Decision, Facts};
-use super::outcome::Progress;
+use super::decide::{Decider, HealingDecision, HealingFacts};
+use super::outcome::NextMove;
 use super::since::since;
 use super::update::LEASE;
 use super::{condition, evidence, step};
@@ -23,8 +23,8 @@ use tokio::task::JoinSet;
 const POLL: Duration = Duration::from_millis(500);
 /// Minimum time between two checks for due incidents.
 const GATHER: Duration = Duration::from_millis(5);
-/// Maximum number of incidents to handle at the same time.
-/// Most of the time they wait for a cluster or for PostgreSQL.
+/// Maximum number of incidents to handle at the same time. Their tasks mostly wait for a cluster or
+/// for PostgreSQL.
 const PARALLEL: usize = 24;
 /// Maximum number of steps to run for one incident before others get their turn.
 const STEPS: usize = 20;
@@ -124,8 +124,8 @@ pub async fn reconcile(
             Some(course) => {
                 let step = step::run(healer, &incident, course, std::mem::take(&mut is_new), now);
                 match Box::pin(step).await? {
-                    Progress::Wait => None,
-                    Progress::Continue => healer.ledger.incident(incident.id).await?,
+                    NextMove::Wait => None,
+                    NextMove::Continue => healer.ledger.incident(incident.id).await?,
                 }
             }
         };
@@ -154,9 +154,9 @@ async fn try_rules(healer: &Healer, id: IncidentId, now: Timestamp) -> Result<Op
                 now,
             };
             match decider.decide() {
-                Decision::Nothing => (None, None),
-                Decision::Wait(change) => (Some(change), None),
-                Decision::Start(change) => {
+                HealingDecision::Nothing => (None, None),
+                HealingDecision::Wait(change) => (Some(change), None),
+                HealingDecision::Start(change) => {
                     let started = (change.incident.clone(), change.handling.clone());
                     (Some(change), Some(started))
                 }
@@ -168,8 +168,8 @@ async fn try_rules(healer: &Healer, id: IncidentId, now: Timestamp) -> Result<Op
 
 /// Evaluates the conditions of all rules that match an alert.
 /// Also returns the titles of these rules.
-async fn find_out(healer: &Healer, rules: &Rules, alerts: &[(Alert, Event)]) -> (Facts, Vec<String>) {
-    let (mut facts, mut titles) = (Facts::default(), Vec::new());
+async fn find_out(healer: &Healer, rules: &Rules, alerts: &[(Alert, Event)]) -> (HealingFacts, Vec<String>) {
+    let (mut facts, mut titles) = (HealingFacts::default(), Vec::new());
     for (_, event) in alerts {
         let concerned = rules.concerned(event);
         if !concerned.is_empty()

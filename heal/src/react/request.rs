@@ -17,7 +17,7 @@ pub struct StepRequest {
     pub line: String,
 }
 
-/// Converts a step to an action with its target and parameters. Errors are readable.
+/// Converts a step to an action with its target and parameters. Errors are messages for users.
 pub async fn asked(
     clusters: &Clusters,
     step: &str,

@@ -3,12 +3,12 @@
 
 use super::audit::actor_of;
 use super::condition;
-use super::outcome::{Progress, REQUEST_POLL, StepEvent, pause, record};
+use super::outcome::{NextMove, REQUEST_POLL, StepEvent, pause, record};
 use super::request::asked;
 use crate::healer::Healer;
 use crate::incident::{Alert, Course, Incident, Reason, StepEnd, Storm, Task};
 use crate::language::ast::{Check, List};
-use crate::rules::{Outcome, Proposed};
+use crate::rules::{Proposed, Truth};
 use actions::gate::Submitted;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
@@ -27,7 +27,7 @@ pub async fn run(
     course: &Course,
     is_new: bool,
     now: Timestamp,
-) -> Result<Progress> {
+) -> Result<NextMove> {
     let done = |end| StepEvent::Ended { end, note: None };
     match course.task {
         Task::Ask { request } => {
@@ -59,7 +59,7 @@ async fn submit(
     request: RequestId,
     is_new: bool,
     now: Timestamp,
-) -> Result<Progress> {
+) -> Result<NextMove> {
     let ended = |end, why: String| {
         record(healer, incident.id, course, StepEvent::Ended { end, note: Some(why) }, now)
     };
@@ -94,11 +94,11 @@ async fn submit(
         Submitted::Request { request, .. } => {
             // When the request changes, the reconciler checks the incident again.
             if matches!(request.state, RequestState::Awaiting | RequestState::Approved) {
-                return Ok(Progress::Wait);
+                return Ok(NextMove::Wait);
             }
             match healer.ledger.view(request.id).await? {
                 Some(view) => follow(healer, incident, course, view, now).await,
-                None => Ok(Progress::Wait),
+                None => Ok(NextMove::Wait),
             }
         }
         Submitted::NoPlan(why) => ended(StepEnd::Failed, why).await,
@@ -121,7 +121,7 @@ async fn follow(
     course: &Course,
     view: RequestView,
     now: Timestamp,
-) -> Result<Progress> {
+) -> Result<NextMove> {
     let request = &view.request;
     let question = view.run.as_ref().and_then(Run::asks);
     let stuck = question.and_then(|question| match &question.asks {
@@ -149,11 +149,11 @@ async fn follow(
             {
                 tracing::info!(request.id = %request.id, %refusal, "could not cancel a request that is no longer needed");
             }
-            return Ok(Progress::Continue);
+            return Ok(NextMove::Continue);
         }
         RequestState::Awaiting | RequestState::Approved | RequestState::Running | RequestState::Verifying => {
             let pending = StepEvent::RequestPending(Box::new(view));
-            return record(healer, incident.id, course, pending, now).await.map(|_| Progress::Wait);
+            return record(healer, incident.id, course, pending, now).await.map(|_| NextMove::Wait);
         }
     };
     let reason = request.note.clone().or(stuck).or_else(|| match &request.decision {
@@ -200,7 +200,7 @@ async fn verify(healer: &Healer, course: &Course) -> Result<Vec<String>> {
                 ("condition", condition::answer(healer, condition, event).await)
             }
         };
-        if answer.outcome != Outcome::Yes {
+        if answer.outcome != Truth::Yes {
             failed.push(format!("{what}: {}", answer.why));
         }
     }

@@ -1,7 +1,7 @@
 //! Detects alert storms (G9), and tells people when one begins or ends. Decisions about incidents
 //! do not depend on this worker, because each decision checks for a storm itself.
 
-use super::notice::Notice;
+use super::notice::HealingNotice;
 use crate::healer::Healer;
 use crate::incident::Turn;
 use jiff::Timestamp;
@@ -53,8 +53,8 @@ async fn check(healer: &Healer, cluster: &str, now: Timestamp) -> Result<()> {
     let name = cluster.to_string();
     let notice = match turn {
         Turn::None => return Ok(()),
-        Turn::Begins => Notice::StormBegan { cluster: name },
-        Turn::Ends => Notice::StormEnded { cluster: name },
+        Turn::Begins => HealingNotice::StormBegan { cluster: name },
+        Turn::Ends => HealingNotice::StormEnded { cluster: name },
     };
     for room in healer.rooms.of(Some(cluster)) {
         let key = format!("storm:{cluster}:{turn:?}:{}:{room}", now.as_microsecond());

@@ -1,6 +1,6 @@
 //! Adds details to a change of an incident before it is stored.
 
-use super::notice::Notice;
+use super::notice::HealingNotice;
 use crate::healer::Rooms;
 use crate::incident::{Healing, HealingResult, Incident, Task};
 use jiff::{SignedDuration, Timestamp};
@@ -10,10 +10,10 @@ use serde_json::json;
 /// If a worker does not renew its claim on an incident for this long, another replica takes over.
 pub const LEASE: SignedDuration = SignedDuration::from_secs(15);
 
-/// Prepares the change for the case that the next step is a request.
-/// This worker submits the request right after storing the change.
-/// Until the request is decided, no worker needs to check the incident, unless this one crashes.
-/// If no alert is active any more, the incident stays due, because the request must be cancelled.
+/// If the next step is a request, makes the incident wait for it. The caller submits the request
+/// right after storing the change. The incident is due again after [`LEASE`], in case the caller
+/// crashes. If no alert is active any more, the incident stays due, because the request must be
+/// cancelled.
 pub fn submits_next(mut change: HealingChange, now: Timestamp) -> HealingChange {
     let task = change.handling.course.as_ref().map(|course| &course.task);
     let Some(Task::Ask { request }) = task.cloned() else { return change };
@@ -55,7 +55,8 @@ pub fn escalate(
         request: None,
         body: json!({ "incident": id, "to": to, "because": why, "tried": history }),
     });
-    let notice = json!(Notice::Escalation { incident: change.incident.clone(), why: why.into(), history });
+    let notice =
+        json!(HealingNotice::Escalation { incident: change.incident.clone(), why: why.into(), history });
     change
         .messages
         .extend(places.into_iter().map(|place| (format!("call:{id}:{key}:{place}"), place, notice.clone())));

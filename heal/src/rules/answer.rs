@@ -1,7 +1,7 @@
 //! Evaluates `when` conditions with the data that `react::condition` has read from Prometheus,
 //! commands and logs. Without data, the result is unknown.
 
-use super::outcome::{ConditionResult, Outcome};
+use super::outcome::{ConditionResult, Truth};
 use crate::language::ast::{Condition, Operator, Value};
 use crate::language::{pattern, shown};
 
@@ -51,24 +51,24 @@ impl Condition {
                     why: format!("{} is {}", shown(&name.value), shown(status)),
                 }
             }
-            _ => unknown("the data does not fit the condition"),
+            _ => unknown("the data has the wrong type for this condition"),
         }
     }
 }
 
 fn unknown(why: impl Into<String>) -> ConditionResult {
-    ConditionResult { outcome: Outcome::Unknown, why: why.into() }
+    ConditionResult { outcome: Truth::Unknown, why: why.into() }
 }
 
-/// Compares an incomplete number of log lines. The real number can only be higher.
-/// The result is unknown if a higher number could change it.
+/// Compares the line count of a log that was only partly read. The result is unknown if the unread
+/// lines could change it.
 fn at_least(operator: Operator, lines: u64, bound: f64) -> ConditionResult {
     let (found, why) = (lines as f64, format!("{lines} lines in the readable part of the logs"));
     let outcome = match operator {
-        Operator::Greater | Operator::GreaterOrEqual if operator.compare(found, bound) => Outcome::Yes,
-        Operator::Less | Operator::LessOrEqual if !operator.compare(found, bound) => Outcome::No,
-        Operator::Equal if found > bound => Outcome::No,
-        Operator::NotEqual if found > bound => Outcome::Yes,
+        Operator::Greater | Operator::GreaterOrEqual if operator.compare(found, bound) => Truth::Yes,
+        Operator::Less | Operator::LessOrEqual if !operator.compare(found, bound) => Truth::No,
+        Operator::Equal if found > bound => Truth::No,
+        Operator::NotEqual if found > bound => Truth::Yes,
         _ => return unknown(format!("{why}; the rest could not be read")),
     };
     ConditionResult { outcome, why }
@@ -80,8 +80,8 @@ fn numbers(operator: Operator, bound: f64, samples: &[f64]) -> ConditionResult {
         return unknown(format!("the query returned {odd}"));
     }
     match samples.iter().find(|sample| !operator.compare(**sample, bound)) {
-        None => ConditionResult { outcome: Outcome::Yes, why: format!("the value is {last}") },
-        Some(miss) => ConditionResult { outcome: Outcome::No, why: format!("the value is {miss}") },
+        None => ConditionResult { outcome: Truth::Yes, why: format!("the value is {last}") },
+        Some(miss) => ConditionResult { outcome: Truth::No, why: format!("the value is {miss}") },
     }
 }
 
@@ -144,7 +144,7 @@ mod tests {
     use crate::language::parse;
 
     /// Evaluates a condition with the given data. `condition` is a line of a rule.
-    fn answer(condition: &str, found: Observation) -> (Outcome, String) {
+    fn answer(condition: &str, found: Observation) -> (Truth, String) {
         let source = format!("on alert \"A\" {{ {condition}\n then [] }}");
         let (file, problems) = parse(&source);
         assert!(problems.is_empty(), "{problems:?}");
@@ -152,7 +152,7 @@ mod tests {
         (outcome, why)
     }
 
-    fn printed(condition: &str, output: &str) -> (Outcome, String) {
+    fn printed(condition: &str, output: &str) -> (Truth, String) {
         answer(condition, Observation::Output(output.into()))
     }
 
@@ -163,11 +163,11 @@ mod tests {
 
     #[test]
     fn the_disk_example_works_with_the_real_output_of_df() {
-        assert_eq!(printed(DISK, DF), (Outcome::Yes, "the value is 97".into()));
-        assert_eq!(printed(DISK, &DF.replace("97%", "95%")), (Outcome::No, "the value is 95".into()));
-        assert_eq!(printed(DISK, "Use%: 99%"), (Outcome::Yes, "the value is 99".into()));
+        assert_eq!(printed(DISK, DF), (Truth::Yes, "the value is 97".into()));
+        assert_eq!(printed(DISK, &DF.replace("97%", "95%")), (Truth::No, "the value is 95".into()));
+        assert_eq!(printed(DISK, "Use%: 99%"), (Truth::Yes, "the value is 99".into()));
         let found = printed(DISK, "df: /data: No such file or directory");
-        assert_eq!(found, (Outcome::Unknown, "the output does not match".into()));
+        assert_eq!(found, (Truth::Unknown, "the output does not match".into()));
         assert_eq!(
             rows(DF),
             "Filesystem: /dev/sda1, Size: 20G, Used: 19G, Avail: 500M, Use%: 97%, Mounted on: /data\n"
@@ -178,46 +178,46 @@ mod tests {
     fn the_first_group_of_the_expression_is_compared_as_number_or_text() {
         let version =
             |rest: &str| printed(&format!(r#"exec "x" -> parse("version (\\S+)") {rest}"#), "version 1.30");
-        assert_eq!(version("== 1.3"), (Outcome::Yes, "the value is 1.30".into()));
-        assert_eq!(version("== \"1.3\"").0, Outcome::No);
-        assert_eq!(version("!= \"1.3\"").0, Outcome::Yes);
-        assert_eq!(version("=~ \"1\\\\..*\"").0, Outcome::Yes);
-        assert_eq!(version("!~ \"1\"").0, Outcome::Yes);
+        assert_eq!(version("== 1.3"), (Truth::Yes, "the value is 1.30".into()));
+        assert_eq!(version("== \"1.3\"").0, Truth::No);
+        assert_eq!(version("!= \"1.3\"").0, Truth::Yes);
+        assert_eq!(version("=~ \"1\\\\..*\"").0, Truth::Yes);
+        assert_eq!(version("!~ \"1\"").0, Truth::Yes);
         let word = printed(r#"exec "x" -> parse("ready|gone") > 3"#, "it is ready");
-        assert_eq!(word, (Outcome::Unknown, "\"ready\" is not a number".into()));
-        assert_eq!(printed(r#"exec "x" -> parse("n=(\\S+)") > 3"#, "n=NaN").0, Outcome::Unknown);
+        assert_eq!(word, (Truth::Unknown, "\"ready\" is not a number".into()));
+        assert_eq!(printed(r#"exec "x" -> parse("n=(\\S+)") > 3"#, "n=NaN").0, Truth::Unknown);
     }
 
     #[test]
     fn a_missing_metric_is_unknown() {
         let rate = |samples: &[f64]| answer(r#"promql("x") > 0.05"#, Observation::Samples(samples.to_vec()));
-        assert_eq!(rate(&[]), (Outcome::Unknown, "there is no such metric".into()));
-        assert_eq!(rate(&[f64::NAN]).0, Outcome::Unknown);
-        assert_eq!(rate(&[0.1]), (Outcome::Yes, "the value is 0.1".into()));
-        assert_eq!(rate(&[0.1, 0.05, 0.2]), (Outcome::No, "the value is 0.05".into()));
+        assert_eq!(rate(&[]), (Truth::Unknown, "there is no such metric".into()));
+        assert_eq!(rate(&[f64::NAN]).0, Truth::Unknown);
+        assert_eq!(rate(&[0.1]), (Truth::Yes, "the value is 0.1".into()));
+        assert_eq!(rate(&[0.1, 0.05, 0.2]), (Truth::No, "the value is 0.05".into()));
         let failed = answer(r#"promql("x") > 0.05"#, Observation::Nothing("timed out".into()));
-        assert_eq!(failed, (Outcome::Unknown, "timed out".into()));
-        assert_eq!(answer(r#"promql("x") > 0.05"#, Observation::Count(3)).0, Outcome::Unknown);
+        assert_eq!(failed, (Truth::Unknown, "timed out".into()));
+        assert_eq!(answer(r#"promql("x") > 0.05"#, Observation::Count(3)).0, Truth::Unknown);
     }
 
     #[test]
     fn log_lines_are_counted_and_conditions_compared() {
         assert_eq!(
             answer(r#"log("x", within: 5m) >= 3"#, Observation::Count(2)),
-            (Outcome::No, "2 lines".into())
+            (Truth::No, "2 lines".into())
         );
-        assert_eq!(answer(r#"log("x", within: 5m) == 0"#, Observation::Count(0)).0, Outcome::Yes);
+        assert_eq!(answer(r#"log("x", within: 5m) == 0"#, Observation::Count(0)).0, Truth::Yes);
         let partly = |condition: &str| answer(condition, Observation::AtLeast(3)).0;
-        assert_eq!(partly(r#"log("x", within: 5m) >= 3"#), Outcome::Yes);
-        assert_eq!(partly(r#"log("x", within: 5m) == 0"#), Outcome::No);
-        assert_eq!(partly(r#"log("x", within: 5m) < 3"#), Outcome::No);
-        assert_eq!(partly(r#"log("x", within: 5m) < 4"#), Outcome::Unknown);
-        assert_eq!(partly(r#"log("x", within: 5m) >= 4"#), Outcome::Unknown);
+        assert_eq!(partly(r#"log("x", within: 5m) >= 3"#), Truth::Yes);
+        assert_eq!(partly(r#"log("x", within: 5m) == 0"#), Truth::No);
+        assert_eq!(partly(r#"log("x", within: 5m) < 3"#), Truth::No);
+        assert_eq!(partly(r#"log("x", within: 5m) < 4"#), Truth::Unknown);
+        assert_eq!(partly(r#"log("x", within: 5m) >= 4"#), Truth::Unknown);
         let ready = |status: &str| {
             answer(r#"condition(node, "Ready") != "True""#, Observation::Status(status.into()))
         };
-        assert_eq!(ready("Unknown"), (Outcome::Yes, "Ready is Unknown".into()));
-        assert_eq!(ready("True").0, Outcome::No);
+        assert_eq!(ready("Unknown"), (Truth::Yes, "Ready is Unknown".into()));
+        assert_eq!(ready("True").0, Truth::No);
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub struct ManualRequest {
 
 /// An argument of a step, in the syntax of runbooks.
 #[derive(Clone, Debug, PartialEq)]
-struct Argument {
+struct DraftArgument {
     name: String,
     accepts: Accepts,
     value: String,
@@ -120,7 +120,7 @@ impl DraftParts<'_> {
 
     /// Adds a parameter for an argument whose value was not always the same.
     /// Its default is the last value. Returns the name of the parameter.
-    fn declare(&mut self, argument: &Argument, action: &str) -> String {
+    fn declare(&mut self, argument: &DraftArgument, action: &str) -> String {
         let mut name = argument.name.clone();
         while !self.taken.insert(name.clone()) {
             name = format!("{}_{name}", action.replace('-', "_"));
@@ -157,7 +157,7 @@ fn groups(changes: &[ManualRequest]) -> Vec<Vec<&ManualRequest>> {
 
 /// Returns the arguments of the step for a change.
 /// Returns `None` if runbooks cannot make this change.
-fn arguments(change: &ManualRequest) -> Option<Vec<Argument>> {
+fn arguments(change: &ManualRequest) -> Option<Vec<DraftArgument>> {
     // Drills are not allowed in runbooks.
     let is_fault = matches!(change.action.as_str(), "drill" | "inject-delay");
     let action: &dyn Action = *built_in().iter().find(|one| one.name() == change.action && !is_fault)?;
@@ -168,7 +168,7 @@ fn arguments(change: &ManualRequest) -> Option<Vec<Argument>> {
     for parameter in action.definition().parameters {
         let stored = &change.parameters[parameter.key()];
         let mut add = |name: String, accepts: Accepts, value: String| {
-            arguments.push(Argument { name, accepts, value, help: parameter.help });
+            arguments.push(DraftArgument { name, accepts, value, help: parameter.help });
         };
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
         match (&parameter.kind, stored) {
@@ -201,7 +201,7 @@ fn arguments(change: &ManualRequest) -> Option<Vec<Argument>> {
                 add(parameter.field(), Accepts::Choice(words), quoted(&text(word)));
             }
             (Kind::Switch, _) => add(parameter.field(), Accepts::Switch, "true".into()),
-            (Kind::Text | Kind::Change | Kind::KeyValue(..), value) => {
+            (Kind::Text | Kind::Person | Kind::NextClusters | Kind::Change | Kind::KeyValue(..), value) => {
                 add(parameter.field(), Accepts::Text, quoted(&text(value)));
             }
         }
@@ -271,7 +271,7 @@ mod tests {
     use super::*;
     use crate::event::{Severity, Workload};
     use crate::incident::Times;
-    use crate::language::{Catalogue, Level, check};
+    use crate::language::{Catalogue, ProblemLevel, check};
     use jiff::Timestamp;
     use serde_json::json;
 
@@ -324,7 +324,7 @@ mod tests {
     fn errors(source: &str) -> Vec<String> {
         let (file, mut problems) = parse(source);
         problems.extend(check(&file, &Catalogue::standard()));
-        let errors = problems.iter().filter(|problem| problem.level == Level::Error);
+        let errors = problems.iter().filter(|problem| problem.level == ProblemLevel::Error);
         errors.map(|problem| problem.render("draft.heal", source, false)).collect()
     }
 

@@ -1,7 +1,7 @@
 //! Loads the rule files from their folder, and loads them again when a file changes.
 
 use super::built_in;
-use super::set::{Refused, RuleFile, Rules};
+use super::set::{RuleErrors, RuleFile, Rules};
 use crate::language::Catalogue;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ledger::{Result, Ticker};
@@ -34,7 +34,7 @@ pub enum RulesError {
     #[error("cannot read the rules in {folder}: {source}")]
     Read { folder: PathBuf, source: std::io::Error },
     #[error("{refused}:\n{}", refused.reports.join("\n"))]
-    Refused { refused: Refused },
+    Refused { refused: RuleErrors },
 }
 
 impl RulesHandle {

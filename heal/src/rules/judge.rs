@@ -1,11 +1,11 @@
 //! Decides whether a rule applies to an event, and explains the decision.
 
-use super::outcome::{ConditionResult, EvaluatedPart, Outcome};
+use super::outcome::{ConditionResult, EvaluatedPart, Truth};
 use super::predicate;
-use super::proposal::{Proposal, Unresolved};
+use super::proposal::{ProposedSteps, Unresolved};
 use super::rule::Rule;
 use crate::event::{Event, State};
-use crate::language::{ast::Scope, condition_text, show_duration, shown};
+use crate::language::{ast::LimitScope, condition_text, show_duration, shown};
 use jiff::Timestamp;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -16,7 +16,7 @@ pub struct Past {
     pub healed: Option<Timestamp>,
     /// When the rule submitted earlier requests for the same workload, for the same namespace,
     /// for the same cluster, and overall.
-    pub asked: BTreeMap<Scope, Vec<Timestamp>>,
+    pub asked: BTreeMap<LimitScope, Vec<Timestamp>>,
 }
 
 /// The facts on which the decision depends, besides the rule and the event.
@@ -32,12 +32,12 @@ pub struct RuleFacts<'a> {
 
 /// The decision about a rule.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Verdict {
+pub enum RuleVerdict {
     /// The rule does not apply, so the next rule is tried.
     Not,
     /// The rule applies and proposes steps.
     Ask {
-        proposal: Proposal,
+        proposal: ProposedSteps,
         /// Whether the steps may run without approval if the policy allows it.
         /// `false` if a condition is unknown.
         alone: bool,
@@ -54,19 +54,19 @@ pub struct Judgement {
     pub place: String,
     /// The results of the clauses, in the order of the rule.
     pub looks: Vec<EvaluatedPart>,
-    pub verdict: Verdict,
+    pub verdict: RuleVerdict,
 }
 
 impl Rule {
     pub fn judge(&self, event: &Event, known: RuleFacts<'_>) -> Judgement {
         let looks = self.looks(event, known);
         let any = |outcome| looks.iter().any(|look| look.outcome == outcome);
-        let verdict = if any(Outcome::No) {
-            Verdict::Not
+        let verdict = if any(Truth::No) {
+            RuleVerdict::Not
         } else {
             match self.propose(event, known.replicas) {
-                Ok(proposal) => Verdict::Ask { proposal, alone: !any(Outcome::Unknown) },
-                Err(unresolved) => Verdict::Stuck(unresolved),
+                Ok(proposal) => RuleVerdict::Ask { proposal, alone: !any(Truth::Unknown) },
+                Err(unresolved) => RuleVerdict::Stuck(unresolved),
             }
         };
         Judgement { rule: self.title.clone(), place: self.place.clone(), looks, verdict }
@@ -77,17 +77,17 @@ impl Rule {
         let on = &rule.on.value;
         let same = on.origin.value == event.origin && on.name.value == event.name;
         let listens = format!("on {} \"{}\"", on.origin.value.word(), shown(&on.name.value));
-        let is = format!("it is {} \"{}\"", event.origin.word(), shown(&event.name));
+        let is = format!("the event is {} \"{}\"", event.origin.word(), shown(&event.name));
         let mut looks = vec![EvaluatedPart::new(listens, same.into(), if same { String::new() } else { is })];
         if event.state == State::Resolved {
-            looks.push(EvaluatedPart::new("the event is active".into(), Outcome::No, "it is resolved"));
+            looks.push(EvaluatedPart::new("the event is active".into(), Truth::No, "it is resolved"));
         }
         looks.extend(on.filter.iter().flat_map(|filter| predicate::explain(filter, event)));
         for (place, condition) in rule.when.iter().enumerate() {
             let text = format!("when {}", condition_text(&condition.value));
             looks.push(match known.answers.get(place) {
                 Some(answer) => EvaluatedPart::new(text, answer.outcome, answer.why.clone()),
-                None => EvaluatedPart::new(text, Outcome::Unknown, "it was not evaluated"),
+                None => EvaluatedPart::new(text, Truth::Unknown, "it was not evaluated"),
             });
         }
         if let Some(unless) = &rule.unless {
@@ -108,7 +108,7 @@ impl Rule {
 fn unless_healed(within: Duration, known: RuleFacts<'_>) -> EvaluatedPart {
     let text = format!("unless healed within {}", show_duration(within));
     match known.past.healed {
-        None => EvaluatedPart::new(text, Outcome::Yes, "it has not been healed before"),
+        None => EvaluatedPart::new(text, Truth::Yes, "it has not been healed before"),
         Some(healed) => {
             let ago = Duration::from_secs(known.now.duration_since(healed).as_secs().max(0).unsigned_abs());
             let why = format!("it was healed {} ago", show_duration(ago));
@@ -135,9 +135,9 @@ impl fmt::Display for Judgement {
             writeln!(f)?;
         }
         match &self.verdict {
-            Verdict::Not => writeln!(f, "  The rule does not apply."),
-            Verdict::Stuck(unresolved) => writeln!(f, "  The rule applies, but {unresolved}."),
-            Verdict::Ask { proposal, alone } => {
+            RuleVerdict::Not => writeln!(f, "  The rule does not apply."),
+            RuleVerdict::Stuck(unresolved) => writeln!(f, "  The rule applies, but {unresolved}."),
+            RuleVerdict::Ask { proposal, alone } => {
                 let how = if *alone {
                     "subject to policy"
                 } else {

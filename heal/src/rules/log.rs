@@ -1,7 +1,7 @@
 //! Converts log rules to the format that the agents of log patrol read.
 
-use crate::language::ast::{self, Attribute, Expression, Log, LogCondition, LogReport, Quantity};
-use patrol::rule::{After, Filter, Operator, Rule, Test, Value, When};
+use crate::language::ast::{self, Attribute, ComparedValue, Expression, Log, LogCondition, LogReport};
+use patrol::rule::{After, FieldTest, Filter, Operator, Rule, Value, When};
 
 /// The default severity of findings.
 const SEVERITY: u32 = 3;
@@ -24,10 +24,10 @@ pub fn compile(log: &Log) -> Rule {
             }
             LogCondition::Field { field, operator, value } => {
                 let value = match &value.value {
-                    Quantity::Number(number) => Value::Number(*number),
-                    Quantity::Text(text) => Value::Text(text.clone()),
-                    Quantity::Duration(duration) => Value::Duration(*duration),
-                    Quantity::Size(bytes) => Value::Size(*bytes),
+                    ComparedValue::Number(number) => Value::Number(*number),
+                    ComparedValue::Text(text) => Value::Text(text.clone()),
+                    ComparedValue::Duration(duration) => Value::Duration(*duration),
+                    ComparedValue::Size(bytes) => Value::Size(*bytes),
                 };
                 rule.tests.push(test(name(field), operator.value, value));
             }
@@ -76,7 +76,7 @@ fn name(attribute: &Attribute) -> String {
     }
 }
 
-fn test(field: String, operator: ast::Operator, value: Value) -> Test {
+fn test(field: String, operator: ast::Operator, value: Value) -> FieldTest {
     let operator = match operator {
         ast::Operator::Equal => Operator::Equal,
         ast::Operator::NotEqual => Operator::NotEqual,
@@ -87,5 +87,5 @@ fn test(field: String, operator: ast::Operator, value: Value) -> Test {
         ast::Operator::Matches => Operator::Matches,
         ast::Operator::MatchesNot => Operator::MatchesNot,
     };
-    Test { field, operator, value }
+    FieldTest { field, operator, value }
 }

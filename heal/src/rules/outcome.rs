@@ -3,25 +3,25 @@
 use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum Truth {
     Yes,
     No,
     /// The condition could not be evaluated. This never counts as yes.
     Unknown,
 }
 
-impl From<bool> for Outcome {
-    fn from(holds: bool) -> Outcome {
-        if holds { Outcome::Yes } else { Outcome::No }
+impl From<bool> for Truth {
+    fn from(holds: bool) -> Truth {
+        if holds { Truth::Yes } else { Truth::No }
     }
 }
 
-impl fmt::Display for Outcome {
+impl fmt::Display for Truth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Outcome::Yes => "yes",
-            Outcome::No => "no",
-            Outcome::Unknown => "unknown",
+            Truth::Yes => "yes",
+            Truth::No => "no",
+            Truth::Unknown => "unknown",
         })
     }
 }
@@ -30,13 +30,13 @@ impl fmt::Display for Outcome {
 pub struct EvaluatedPart {
     /// The clause as written in the rule.
     pub text: String,
-    pub outcome: Outcome,
+    pub outcome: Truth,
     /// The value that was found. Can be empty.
     pub why: String,
 }
 
 impl EvaluatedPart {
-    pub(super) fn new(text: String, outcome: Outcome, why: impl Into<String>) -> EvaluatedPart {
+    pub(super) fn new(text: String, outcome: Truth, why: impl Into<String>) -> EvaluatedPart {
         EvaluatedPart { text, outcome, why: why.into() }
     }
 }
@@ -44,7 +44,7 @@ impl EvaluatedPart {
 /// The result of a `when` condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConditionResult {
-    pub outcome: Outcome,
+    pub outcome: Truth,
     /// The measured value, or why it could not be measured.
     pub why: String,
 }

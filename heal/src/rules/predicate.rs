@@ -17,19 +17,19 @@ pub(super) enum Predicate {
     Not(Box<Predicate>),
     Severity(Operator, f64),
     /// Compares a field as a number. A text that is not a number does not match.
-    Number(Field, Operator, f64),
-    Equal(Field, String),
-    OneOf(Field, HashSet<String>),
-    Matches(Field, Regex),
+    Number(EventField, Operator, f64),
+    Equal(EventField, String),
+    OneOf(EventField, HashSet<String>),
+    Matches(EventField, Regex),
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Field {
+pub(super) struct EventField {
     name: String,
     key: Option<String>,
 }
 
-impl Field {
+impl EventField {
     pub fn of<'e>(&self, event: &'e Event) -> &'e str {
         event.text(&self.name, self.key.as_deref())
     }
@@ -69,11 +69,14 @@ impl Predicate {
     }
 }
 
-fn field(attribute: &Attribute) -> Field {
-    Field { name: attribute.name.value.clone(), key: attribute.key.as_ref().map(|key| key.value.clone()) }
+fn field(attribute: &Attribute) -> EventField {
+    EventField {
+        name: attribute.name.value.clone(),
+        key: attribute.key.as_ref().map(|key| key.value.clone()),
+    }
 }
 
-fn comparison(field: Field, operator: Operator, value: &Value) -> Option<Predicate> {
+fn comparison(field: EventField, operator: Operator, value: &Value) -> Option<Predicate> {
     let not = |predicate| Predicate::Not(Box::new(predicate));
     Some(match (operator, value) {
         (_, Value::Number(bound)) if field.name == "severity" => Predicate::Severity(operator, *bound),
@@ -135,7 +138,7 @@ fn what_it_has(expression: &Expression, event: &Event, has: &mut Vec<String>) {
     let name = crate::language::attribute_text(attribute);
     has.push(match field.of(event) {
         _ if field.name == "severity" => format!("{name} is {}", event.severity),
-        "" => format!("it has no {name}"),
+        "" => format!("the event has no {name}"),
         text => format!("{name} is \"{}\"", crate::language::shown(text)),
     });
 }

@@ -2,14 +2,14 @@
 
 use crate::event::Event;
 use crate::language::ast::{ANY, Given, List, Step, Subject, Verify};
-use crate::language::{Catalogue, Kind, NAMESPACE, show_duration, step_text};
+use crate::language::{ArgumentKind, Catalogue, NAMESPACE, show_duration, step_text};
 use ledger::incident::Proposed;
 use ledger::{Result, Target};
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Proposal {
+pub struct ProposedSteps {
     pub then: Vec<Proposed>,
     pub verify: Option<Verify>,
     /// The steps to run if verification fails.
@@ -25,7 +25,7 @@ pub enum Unresolved {
     Cluster,
     #[error("the event names no {word} for `{step}`")]
     Subject { word: &'static str, step: String },
-    /// The workload already has the number of replicas that the rule sets as a limit.
+    /// The workload has already reached the rule's `min` or `max` replicas.
     #[error("`{step}` has nothing to do: the workload already has {now} replicas")]
     AtBound { step: String, now: u32 },
 }
@@ -65,12 +65,14 @@ impl Prepared {
             };
             let given = argument.value.value.clone();
             match parameter.kind {
-                Kind::Target(_) => target = Some(given),
+                ArgumentKind::Target(_) => target = Some(given),
                 _ => parameters.push((parameter.name.clone(), given)),
             }
         }
         let usual = shape.parameters.iter().find_map(|parameter| match &parameter.kind {
-            Kind::Target(subjects) => Some(subjects.iter().map(|subject| Given::Subject(*subject)).collect()),
+            ArgumentKind::Target(subjects) => {
+                Some(subjects.iter().map(|subject| Given::Subject(*subject)).collect())
+            }
             _ => None,
         });
         let targets = target.map(|target| vec![target]).or(usual).unwrap_or_default();
@@ -106,8 +108,7 @@ pub(super) fn resolve(step: &Prepared, event: &Event, replicas: Option<u32>) -> 
             continue;
         }
         let value = match value {
-            // Leave out `min` and `max` if the new number of replicas is already known,
-            // because it respects them.
+            // Leave out `min` and `max` if they were already applied to the new number of replicas.
             Given::Number(_)
                 if has_replicas
                     && (replicas.is_some() || !changes)

@@ -1,7 +1,7 @@
 //! A compiled healing rule.
 
 use super::predicate::Predicate;
-use super::proposal::{Prepared, Proposal, Unresolved, resolve};
+use super::proposal::{Prepared, ProposedSteps, Unresolved, resolve};
 use crate::event::Event;
 use crate::language::ast;
 
@@ -20,11 +20,11 @@ pub struct Rule {
 impl Rule {
     /// Completes the steps for an event.
     /// `replicas` is the current number of replicas of the event's workload.
-    pub fn propose(&self, event: &Event, replicas: Option<u32>) -> Result<Proposal, Unresolved> {
+    pub fn propose(&self, event: &Event, replicas: Option<u32>) -> Result<ProposedSteps, Unresolved> {
         let resolve = |steps: &[Prepared]| {
             steps.iter().map(|step| resolve(step, event, replicas)).collect::<Result<Vec<_>, _>>()
         };
-        Ok(Proposal {
+        Ok(ProposedSteps {
             then: resolve(&self.then)?,
             verify: self.text.verify.as_ref().map(|verify| verify.value.clone()),
             otherwise: resolve(&self.otherwise)?,

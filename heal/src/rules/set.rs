@@ -7,7 +7,7 @@ use super::runbook::compile;
 use super::{built_in, log};
 use crate::event::Event;
 use crate::language::{
-    Catalogue, Level, Problem,
+    Catalogue, Problem, ProblemLevel,
     ast::{Inspection, Objective, Origin},
     check, parse,
 };
@@ -24,7 +24,7 @@ pub struct RuleFile {
 /// The errors in the rule files. If there is at least one, no file is loaded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} errors in the rules", reports.len())]
-pub struct Refused {
+pub struct RuleErrors {
     /// One text per error, as printed by [`Problem::render`].
     pub reports: Vec<String>,
 }
@@ -32,7 +32,7 @@ pub struct Refused {
 #[derive(Debug, Default)]
 pub struct Rules {
     rules: Vec<Rule>,
-    /// The positions of the rules about each event name.
+    /// The indexes of the rules, by event name.
     index: HashMap<Origin, HashMap<String, Vec<usize>>>,
     version: String,
     /// The runbooks of the user, without the built-in ones.
@@ -48,7 +48,7 @@ pub struct Rules {
 impl Rules {
     /// Compiles rule files in the alphabetical order of their names.
     /// If one file has an error, none is loaded.
-    pub fn load(files: &[RuleFile], catalogue: &Catalogue) -> Result<Rules, Refused> {
+    pub fn load(files: &[RuleFile], catalogue: &Catalogue) -> Result<Rules, RuleErrors> {
         let mut files: Vec<&RuleFile> = files.iter().collect();
         files.sort_by(|a, b| a.name.cmp(&b.name));
         let mut rules = Rules::default();
@@ -108,13 +108,13 @@ impl Rules {
             for problem in problems {
                 let report = problem.render(&file.name, &file.source, false);
                 match problem.level {
-                    Level::Error => reports.push(report),
-                    Level::Warning => rules.warnings.push(report),
+                    ProblemLevel::Error => reports.push(report),
+                    ProblemLevel::Warning => rules.warnings.push(report),
                 }
             }
         }
         rules.version = hex::encode(&hash.finalize()[..6]);
-        if reports.is_empty() { Ok(rules) } else { Err(Refused { reports }) }
+        if reports.is_empty() { Ok(rules) } else { Err(RuleErrors { reports }) }
     }
 
     fn add(&mut self, rule: Rule) {

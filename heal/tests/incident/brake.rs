@@ -1,8 +1,8 @@
 //! Tests the limits and the circuit breakers of rules (G8).
 
 use super::*;
-use heal::incident::{Attempt, Brake, Braked, Caps, Refusal, past};
-use heal::language::ast::Scope;
+use heal::incident::{Brake, Braked, Caps, HealingAttempt, Refusal, past};
+use heal::language::ast::LimitScope;
 use proptest::{collection::vec, prelude::*};
 
 fn brake() -> Brake {
@@ -89,27 +89,33 @@ fn one_healing_at_a_time_with_a_pause_after_each() {
     assert!(denied.allows(at(350)).is_ok());
 }
 
-fn attempt(rule: &str, workload: &str, second: i64) -> Attempt {
-    Attempt { rule: rule.into(), target: group(workload), at: at(second), healed: false, rolled_back: false }
+fn attempt(rule: &str, workload: &str, second: i64) -> HealingAttempt {
+    HealingAttempt {
+        rule: rule.into(),
+        target: group(workload),
+        at: at(second),
+        healed: false,
+        rolled_back: false,
+    }
 }
 
 #[test]
 fn caps_count_per_workload_namespace_cluster_and_rule() {
     let caps = Caps { workload: 2, namespace: 3, cluster: 4, rule: 3, ..Caps::default() };
-    let reached = |attempts: &[Attempt], rule: &str, target: &Group| {
+    let reached = |attempts: &[HealingAttempt], rule: &str, target: &Group| {
         caps.reached(rule, target, attempts, at(1000)).map(|capped| (capped.scope, capped.until.unwrap()))
     };
     let two = [attempt("a", "checkout", 10), attempt("b", "checkout", 20)];
-    assert_eq!(reached(&two, "c", &group("checkout")), Some((Scope::Workload, at(3610))));
+    assert_eq!(reached(&two, "c", &group("checkout")), Some((LimitScope::Workload, at(3610))));
     assert_eq!(reached(&two, "c", &group("cart")), None);
     let three = [attempt("a", "x", 10), attempt("a", "y", 20), attempt("a", "z", 30)];
-    assert_eq!(reached(&three, "c", &group("cart")), Some((Scope::Namespace, at(3610))));
+    assert_eq!(reached(&three, "c", &group("cart")), Some((LimitScope::Namespace, at(3610))));
     let node = Group::of(&crate::rules::alert("N", &[("node", "worker-7")]));
     assert_eq!(reached(&three, "c", &node), None);
-    assert_eq!(reached(&three, "a", &node), Some((Scope::Rule, at(3610))));
+    assert_eq!(reached(&three, "a", &node), Some((LimitScope::Rule, at(3610))));
     let mut four = three.to_vec();
     four.push(attempt("b", "v", 40));
-    assert_eq!(reached(&four, "c", &node), Some((Scope::Cluster, at(3610))));
+    assert_eq!(reached(&four, "c", &node), Some((LimitScope::Cluster, at(3610))));
     assert_eq!(caps.reached("a", &node, &four, at(3640)), None, "all attempts are older than an hour");
     let words = caps.reached("c", &node, &four, at(1000)).unwrap().to_string();
     assert_eq!(
@@ -126,8 +132,8 @@ fn limits_of_a_rule_count_only_its_own_healings() {
     attempts[1].healed = true;
     let past = past("a", &group("checkout"), &attempts);
     assert_eq!(past.healed, Some(at(10)));
-    assert_eq!(past.asked[&Scope::Workload], [at(10)]);
-    for scope in [Scope::Namespace, Scope::Cluster, Scope::Rule] {
+    assert_eq!(past.asked[&LimitScope::Workload], [at(10)]);
+    for scope in [LimitScope::Namespace, LimitScope::Cluster, LimitScope::Rule] {
         assert_eq!(past.asked[&scope], [at(10), at(30)]);
     }
 }
@@ -179,20 +185,20 @@ proptest! {
         asks in vec((0_i64..400, 0_usize..4, 0_usize..3), 1..150)
     ) {
         let caps = Caps { workload: 2, namespace: 5, cluster: 5, rule: 4, ..Caps::default() };
-        let mut attempts: Vec<Attempt> = Vec::new();
+        let mut attempts: Vec<HealingAttempt> = Vec::new();
         let mut now = 0;
         for (later, workload, rule) in asks {
             now += later;
             let (workload, rule) = (format!("w{workload}"), format!("r{rule}"));
             match caps.reached(&rule, &group(&workload), &attempts, at(now)) {
                 None => attempts.push(attempt(&rule, &workload, now)),
-                // This limit allows another healing after the time that it returned.
+                // After the returned time, this limit allows another healing.
                 Some(capped) => prop_assert!(caps.reached(&rule, &group(&workload), &attempts, capped.until.unwrap())
                     .is_none_or(|later| later.scope != capped.scope)),
             }
         }
         for begin in &attempts {
-            let window: Vec<&Attempt> =
+            let window: Vec<&HealingAttempt> =
                 attempts.iter().filter(|one| (0..3600).contains(&one.at.duration_since(begin.at).as_secs())).collect();
             prop_assert!(window.len() <= 5);
             prop_assert!(window.iter().filter(|one| one.target == begin.target).count() <= 2);

@@ -121,7 +121,7 @@ fn only_one_person_can_take_over_an_incident_until_it_is_handed_back() {
     let (incident, alert) = open(&firing("A", "checkout", 0), 10);
     let incident = incident.take("ann", at(20)).unwrap();
     let refused = incident.clone().take("bob", at(21)).unwrap_err();
-    assert_eq!(refused.to_string(), "ann has already taken it over");
+    assert_eq!(refused.to_string(), "ann has already taken over the incident");
     let free = incident.clone().give_back().unwrap();
     assert_eq!(free.clone().give_back().unwrap_err(), Refusal::NotTaken);
     assert_eq!(over(incident, &alert, 60).end, Some(End::TakenOver { by: "ann".into() }));

@@ -1,30 +1,32 @@
 //! Tests how Petrel decides about incidents.
 
 use super::*;
-use heal::incident::{Braked, Caps, Load, Matcher, Reaction, Reason, Silence, Situation, Storm, react};
-use heal::rules::{Past, RuleFacts, Rules, Verdict};
+use heal::incident::{
+    Braked, Caps, Matcher, Reaction, Reason, Silence, Situation, Storm, StormCounts, react,
+};
+use heal::rules::{Past, RuleFacts, RuleVerdict, Rules};
 
 const RULE: &str =
     "rule \"r\" {\n on alert \"A\"\n then [ restart(workload) ]\n verify within 5m { alert resolved }\n}\n";
 
-fn verdict(event: &Event) -> Verdict {
+fn verdict(event: &Event) -> RuleVerdict {
     let rules: Rules = crate::rules::load(RULE);
     let known = RuleFacts { answers: &[], past: &Past::default(), replicas: None, now: at(10) };
     rules.all()[0].judge(event, known).verdict
 }
 
 fn stormy() -> Storm {
-    Storm::Calm.look(Load { unhealthy: 99, ..Load::default() }, at(0)).0
+    Storm::Calm.look(StormCounts { unhealthy: 99, ..StormCounts::default() }, at(0)).0
 }
 
 /// Returns an incident, and the verdict of a rule that applies to it.
-fn scene() -> (Incident, Verdict) {
+fn scene() -> (Incident, RuleVerdict) {
     let event = firing("A", "checkout", 0);
     (open(&event, 0).0, verdict(&event))
 }
 
 /// Returns a situation in which the rule may act without approval.
-fn calm((incident, verdict): &(Incident, Verdict)) -> Situation<'_> {
+fn calm((incident, verdict): &(Incident, RuleVerdict)) -> Situation<'_> {
     Situation {
         verdict,
         incident,
@@ -64,8 +66,8 @@ fn a_person_must_approve_in_a_storm_while_flapping_and_if_a_condition_is_unknown
         words(both),
         "propose [the alert keeps changing between firing and resolved; the cluster is in an alert storm]"
     );
-    let Verdict::Ask { proposal, .. } = &scene.1 else { panic!() };
-    let dark = Verdict::Ask { proposal: proposal.clone(), alone: false };
+    let RuleVerdict::Ask { proposal, .. } = &scene.1 else { panic!() };
+    let dark = RuleVerdict::Ask { proposal: proposal.clone(), alone: false };
     let forged = Situation { limits_forged: true, ..calm(&scene) };
     assert!(words(forged).contains("but not by Petrel"), "{}", words(forged));
     let unknown = Situation { verdict: &dark, ..calm(&scene) };
@@ -83,14 +85,17 @@ fn rules_wait_during_a_silence_a_node_failure_a_takeover_a_pause_and_at_a_limit(
     let hidden = Situation { hidden_by: Some("worker-7"), ..calm(&scene) };
     assert_eq!(words(hidden), "rest: node worker-7 is down");
     let taken = scene.0.clone().take("bob", at(1)).unwrap();
-    assert_eq!(words(Situation { incident: &taken, ..calm(&scene) }), "rest: bob has taken it over");
+    assert_eq!(
+        words(Situation { incident: &taken, ..calm(&scene) }),
+        "rest: bob has taken over the incident"
+    );
     let braked = Situation { brake: Err(&Braked::UnderWay), ..calm(&scene) };
     assert_eq!(words(braked), "rest: this rule is already healing this target");
     let caps = Caps { cluster: 0, ..Caps::default() };
     let capped = caps.reached("r", &group("x"), &[], at(0)).unwrap();
     let capped = Situation { capped: Some(&capped), ..calm(&scene) };
     assert_eq!(words(capped), "rest: the limit of healings per cluster is 0");
-    let not = Situation { verdict: &Verdict::Not, ..calm(&scene) };
+    let not = Situation { verdict: &RuleVerdict::Not, ..calm(&scene) };
     assert_eq!(words(not), "rest: the rule does not apply");
 }
 
@@ -111,5 +116,5 @@ fn nobody_is_notified_about_silenced_incidents_or_those_that_somebody_took_over(
     let blocked = Braked::Blocked { since: at(0), times: 3 };
     let taken = scene.0.clone().take("bob", at(1)).unwrap();
     let situation = Situation { brake: Err(&blocked), incident: &taken, ..calm(&scene) };
-    assert_eq!(words(situation), "rest: bob has taken it over");
+    assert_eq!(words(situation), "rest: bob has taken over the incident");
 }

@@ -1,11 +1,11 @@
 //! Tests alert storms (G9).
 
 use super::*;
-use heal::incident::{Load, Storm, Turn};
+use heal::incident::{Storm, StormCounts, Turn};
 use proptest::{collection::vec, prelude::*};
 
-fn unhealthy(unhealthy: usize) -> Load {
-    Load { unhealthy, ..Load::default() }
+fn unhealthy(unhealthy: usize) -> StormCounts {
+    StormCounts { unhealthy, ..StormCounts::default() }
 }
 
 #[test]
@@ -39,7 +39,7 @@ proptest! {
         let (mut storm, mut now, mut last_gust) = (Storm::Calm, 0, None::<i64>);
         for (later, unhealthy, arrivals) in looks {
             now += later;
-            let load = Load { unhealthy, arrivals };
+            let load = StormCounts { unhealthy, arrivals };
             let (next, turn) = storm.look(load, at(now));
             let raged = !storm.allows_acting_alone();
             if unhealthy >= 20 || arrivals >= 100 {

@@ -88,7 +88,7 @@ fn an_unknown_version_or_format_is_refused_with_a_reason() {
     assert!(why("").starts_with("cannot read the alerts: EOF"));
     let flood = message(Value::Array(vec![json!(0); 10_001]));
     let error = read(&flood, context()).unwrap_err().to_string();
-    assert!(error.contains("10001 alerts in one message, and 10000 are allowed"), "{error}");
+    assert!(error.contains("10001 alerts in one message, but the limit is 10000"), "{error}");
 }
 
 #[test]

@@ -86,10 +86,10 @@ fn errors_say_what_is_wrong_with_an_event() {
         body[name] = value;
         why(body)
     };
-    assert_eq!(why(json!({})), "cannot read the CloudEvent: it has no `specversion`");
+    assert_eq!(why(json!({})), "cannot read the CloudEvent: `specversion` is missing");
     let found = with("specversion", json!("0.3"));
     assert_eq!(found, "cannot read the CloudEvent: specversion `0.3` is not supported; Petrel reads 1.0");
-    assert_eq!(with("type", json!("")), "cannot read the CloudEvent: it has no `type`");
+    assert_eq!(with("type", json!("")), "cannot read the CloudEvent: `type` is missing");
     assert_eq!(
         with("id", json!("x".repeat(300))),
         "cannot read the CloudEvent: `id` is longer than 256 bytes"
@@ -99,5 +99,5 @@ fn errors_say_what_is_wrong_with_an_event() {
     assert_eq!(with("data_base64", json!("%")), "cannot read the CloudEvent: `data_base64` is not base64");
     assert!(why(json!([])).starts_with("cannot read the CloudEvent: invalid type: sequence"));
     let found = binary([("ce-id", "1")], b"", context()).unwrap_err().to_string();
-    assert_eq!(found, "cannot read the CloudEvent: it has no `specversion`");
+    assert_eq!(found, "cannot read the CloudEvent: `specversion` is missing");
 }

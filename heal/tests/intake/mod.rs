@@ -6,10 +6,13 @@ mod otlp;
 mod scope;
 
 use heal::event::Event;
-use heal::intake::{Context, Scope, read};
+use heal::intake::{AllowedClusters, IntakeContext, read};
 
-fn context() -> Context<'static> {
-    Context { scope: Scope::Any(Some("prod-eu")), received: "2026-02-03T04:05:06Z".parse().unwrap() }
+fn context() -> IntakeContext<'static> {
+    IntakeContext {
+        scope: AllowedClusters::Any(Some("prod-eu")),
+        received: "2026-02-03T04:05:06Z".parse().unwrap(),
+    }
 }
 
 /// Returns the only event of a message.

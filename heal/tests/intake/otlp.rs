@@ -1,8 +1,8 @@
 //! Tests how OpenTelemetry data becomes log lines for log rules.
 
 use heal::intake::{
-    Context, Scope,
-    otlp::{Encoding, Message, Records, Signal},
+    AllowedClusters, IntakeContext,
+    otlp::{Encoding, OtlpMessage, Records, Signal},
 };
 use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceRequest;
 use prost::Message as _;
@@ -17,9 +17,9 @@ fn attributes(pairs: &[(&str, &str)]) -> Value {
 
 fn read(signal: Signal, encoding: Encoding, body: &[u8]) -> Records {
     let clusters = ["prod".to_string()];
-    let scope = Scope::Intake { name: "collector", clusters: &clusters };
-    let context = Context { scope, received: "2026-01-31T12:00:09Z".parse().unwrap() };
-    Records::read(Message::read(signal, encoding, body.to_vec().into()).unwrap(), context)
+    let scope = AllowedClusters::Intake { name: "collector", clusters: &clusters };
+    let context = IntakeContext { scope, received: "2026-01-31T12:00:09Z".parse().unwrap() };
+    Records::read(OtlpMessage::read(signal, encoding, body.to_vec().into()).unwrap(), context)
 }
 
 fn logs(resource: &[(&str, &str)], records: Value) -> Value {
@@ -113,14 +113,14 @@ fn peak() -> usize {
 #[test]
 fn millions_of_empty_records_are_refused_before_they_need_memory() {
     let logs = |records| field(1, field(2, records));
-    let message = |records| Message::read(Signal::Logs, Encoding::Protobuf, logs(records).into());
+    let message = |records| OtlpMessage::read(Signal::Logs, Encoding::Protobuf, logs(records).into());
     assert!(message(empty(2, 100_000)).is_ok());
     let refused = message(empty(2, 8_000_000)).unwrap_err().to_string();
     assert!(refused.contains("more than 100000 records; set `send_batch_max_size"), "{refused}");
     let spans = |count| {
         let spans = "{},".repeat(count);
         let json = format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{spans}{{}}]}}]}}]}}"#);
-        Message::read(Signal::Traces, Encoding::Json, json.into()).unwrap_err().to_string()
+        OtlpMessage::read(Signal::Traces, Encoding::Json, json.into()).unwrap_err().to_string()
     };
     assert!(spans(240_000).contains("more than 100000 records"));
     let refused = spans(5_000_000);

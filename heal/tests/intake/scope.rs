@@ -2,11 +2,11 @@
 
 use super::{context, only};
 use heal::event::Event;
-use heal::intake::{Batch, Context, Reason, Scope, alertmanager, cloud_event};
+use heal::intake::{AllowedClusters, Batch, IntakeContext, RefusalKind, alertmanager, cloud_event};
 use serde_json::{Value, json};
 
-fn intake<'a>(name: &'a str, clusters: &'a [String]) -> Context<'a> {
-    Context { scope: Scope::Intake { name, clusters }, ..context() }
+fn intake<'a>(name: &'a str, clusters: &'a [String]) -> IntakeContext<'a> {
+    IntakeContext { scope: AllowedClusters::Intake { name, clusters }, ..context() }
 }
 
 fn clusters(names: &[&str]) -> Vec<String> {
@@ -15,7 +15,7 @@ fn clusters(names: &[&str]) -> Vec<String> {
 
 /// Reads the same labels from messages of Alertmanager and Grafana,
 /// and from two kinds of CloudEvents.
-fn told(labels: &Value, context: Context<'_>) -> [Batch; 4] {
+fn told(labels: &Value, context: IntakeContext<'_>) -> [Batch; 4] {
     let mut alert_labels = labels.clone();
     alert_labels["alertname"] = json!("A");
     let alerts = json!([{"status": "firing", "labels": alert_labels, "startsAt": "2026-02-03T04:00:00Z"}]);
@@ -47,7 +47,7 @@ fn the_token_of_a_staging_intake_cannot_speak_for_production_by_any_label() {
         for batch in told(&labels, intake("stage", &own)) {
             assert!(batch.events.is_empty(), "{labels}");
             let [refused] = &batch.refused[..] else { panic!("{labels}") };
-            assert_eq!(refused.reason, Reason::Cluster);
+            assert_eq!(refused.reason, RefusalKind::Cluster);
             for part in
                 ["[[intake]] stage may only report events of staging", "add the cluster to `clusters`"]
             {
@@ -60,7 +60,7 @@ fn the_token_of_a_staging_intake_cannot_speak_for_production_by_any_label() {
 #[test]
 fn events_need_no_cluster_if_their_intake_has_only_one() {
     let (one, two) = (clusters(&["staging"]), clusters(&["staging", "prod"]));
-    let cluster = |labels: Value, context: Context<'_>| {
+    let cluster = |labels: Value, context: IntakeContext<'_>| {
         told(&labels, context).map(|batch| only(batch.events).subject.cluster)
     };
     assert_eq!(cluster(json!({}), intake("a", &one)), [0; 4].map(|_| Some("staging".to_string())));
@@ -72,7 +72,7 @@ fn events_need_no_cluster_if_their_intake_has_only_one() {
 #[test]
 fn two_intakes_share_an_alert_only_if_both_may_report_its_cluster() {
     let (own, two) = (clusters(&["staging"]), clusters(&["staging", "prod"]));
-    let event = |labels: Value, context: Context<'_>| -> Event {
+    let event = |labels: Value, context: IntakeContext<'_>| -> Event {
         let [batch, ..] = told(&labels, context);
         only(batch.events)
     };

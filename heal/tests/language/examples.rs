@@ -1,8 +1,8 @@
 //! Tests the example files, and the rules in docs/HEALING.md.
 
 use super::{parsed, problems};
-use heal::language::ast::{Check, Condition, Expression, Given, Origin, Scope, Step, Value};
-use heal::language::{Catalogue, Level, format};
+use heal::language::ast::{Check, Condition, Expression, Given, LimitScope, Origin, Step, Value};
+use heal::language::{Catalogue, ProblemLevel, format};
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -20,7 +20,7 @@ const EXAMPLES: [(&str, &str); 6] = [
 fn every_example_is_valid_and_formatted() {
     for (name, source) in EXAMPLES {
         for problem in problems(source) {
-            assert_eq!(problem.level, Level::Warning, "{}", problem.render(name, source, false));
+            assert_eq!(problem.level, ProblemLevel::Warning, "{}", problem.render(name, source, false));
         }
         assert_eq!(format(&parsed(source)), source, "{name}");
     }
@@ -59,7 +59,10 @@ fn the_long_example_parses_to_the_expected_rule() {
     assert_eq!(bound.value, 0.05);
     assert_eq!(rule.unless.as_ref().unwrap().value.value, 30 * MINUTE);
     let limit = &rule.limits[0].value;
-    assert_eq!((limit.count.value, limit.per.value, limit.scope.value), (3, 60 * MINUTE, Scope::Workload));
+    assert_eq!(
+        (limit.count.value, limit.per.value, limit.scope.value),
+        (3, 60 * MINUTE, LimitScope::Workload)
+    );
     let [restart, wait, scale] = rule.then.value.items.as_slice() else { panic!() };
     assert!(matches!(&restart.value, Step::Action(call) if call.action.value == "restart"));
     assert!(matches!(&wait.value, Step::Wait(wait) if wait.value == 2 * MINUTE));
@@ -111,7 +114,7 @@ fn every_rule_in_the_documentation_is_valid_and_formatted() {
         blocks.filter(|block| block.contains(" {\n")).map(|block| format!("{block}\n")).collect();
     assert_eq!(rules.len(), 3);
     for source in &rules {
-        assert!(problems(source).iter().all(|problem| problem.level == Level::Warning), "{source}");
+        assert!(problems(source).iter().all(|problem| problem.level == ProblemLevel::Warning), "{source}");
         assert_eq!(&format(&parsed(source)), source);
     }
 }

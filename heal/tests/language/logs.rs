@@ -3,7 +3,7 @@
 use super::{parsed, problems};
 use heal::language::{Catalogue, format};
 use heal::rules::{RuleFile, Rules};
-use patrol::rule::{Filter, Operator, Test, Value, When};
+use patrol::rule::{FieldTest, Filter, Operator, Value, When};
 use std::time::Duration;
 
 const EXAMPLE: &str = include_str!("../../examples/logs.heal");
@@ -14,7 +14,7 @@ fn the_example_is_valid_and_compiles_to_rules_for_agents() {
     let file = RuleFile { name: "logs.heal".into(), source: EXAMPLE.into() };
     let rules = Rules::load(&[file], &Catalogue::standard()).unwrap();
     let [slow, failed, silent] = &rules.logs[..] else { panic!("{:?}", rules.logs) };
-    let test = |field: &str, operator, value| Test { field: field.into(), operator, value };
+    let test = |field: &str, operator, value| FieldTest { field: field.into(), operator, value };
     let equal = |field, text: &str| Filter::Is(test(field, Operator::Equal, Value::Text(text.into())));
     assert_eq!(
         slow.logs,
@@ -40,9 +40,9 @@ fn mistakes_in_log_rules_are_explained() {
     for (source, message) in [
         ("log \"a\" { severity 3 }", "this rule matches every line"),
         ("log \"a\" { match \"(a\" }", "this regular expression is not valid"),
-        ("log \"a\" { match \"a\" severity 6 }", "severity is 1 to 5"),
-        ("log \"a\" { match \"a\" at least 0 within 1m }", "the number of lines is 1 to 1000"),
-        ("log \"a\" { match \"a\" missing for 2d }", "the time without a line is at most 1d"),
+        ("log \"a\" { match \"a\" severity 6 }", "severity must be 1 to 5"),
+        ("log \"a\" { match \"a\" at least 0 within 1m }", "the line count must be 1 to 1000"),
+        ("log \"a\" { match \"a\" missing for 2d }", "the time after `missing for` must be at most 1d"),
         ("log \"a\" { match \"a\" match \"b\" }", "`match` is written twice"),
         (
             "log \"a\" { match \"a\" at least 2 within 1m missing for 1m }",

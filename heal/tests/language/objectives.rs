@@ -1,7 +1,7 @@
 //! Tests the syntax of objectives.
 
 use super::{parsed, problems};
-use heal::language::{Level, format};
+use heal::language::{ProblemLevel, format};
 
 const PAGE: &str = include_str!("../../../docs/OBJECTIVES.md");
 
@@ -23,13 +23,13 @@ fn mistakes_in_objectives_are_explained() {
     for (clauses, message) in [
         ("", "this objective has no `target`; say which share"),
         ("target 99.9", "expected a percentage, found the number 99.9; write `99.9%`"),
-        ("target 100%", "the target is more than 0% and less than 100%"),
-        ("target 99% within 1h", "the time of an objective is at least 7d"),
+        ("target 100%", "the target must be more than 0% and less than 100%"),
+        ("target 99% within 1h", "the period of an objective must be at least 7d"),
         ("target 99% target 98%", "`target` is written twice"),
-        ("target 99% good \"rate(x[$window])\"", "this needs `total`, too"),
+        ("target 99% good \"rate(x[$window])\"", "the query `total` is missing"),
         ("target 99% good \"x\" total \"x\"", "the query needs `[$window]`"),
         ("target 99% good \"rate(x[$window]\" total \"rate(x[$window])\"", "the query has no closing `)`"),
-        ("target 99% good \"x{a='$name'}\" total \"x\"", "$name must stand in double quotes"),
+        ("target 99% good \"x{a='$name'}\" total \"x\"", "$name must be in double quotes"),
         ("target 99% severity 3", "expected a clause of the objective, found `severity`"),
     ] {
         let found = found(&with(clauses));
@@ -52,7 +52,7 @@ fn the_examples_in_the_documentation_are_valid_and_formatted() {
         blocks.filter(|block| block.contains(" {\n")).map(|block| format!("{block}\n")).collect();
     assert!(!blocks.is_empty());
     for source in &blocks {
-        assert!(problems(source).iter().all(|problem| problem.level == Level::Warning), "{source}");
+        assert!(problems(source).iter().all(|problem| problem.level == ProblemLevel::Warning), "{source}");
         assert_eq!(&format(&parsed(source)), source);
     }
 }

@@ -202,7 +202,7 @@ fn a_run_that_stops_starts_nothing_new() {
     for step in
         ["approve within 1h", "restart(node)", "if node.a { no_undo }", "http(\"GET\", \"es/\") as all"]
     {
-        assert!(found(step).contains("not possible when a run stops"), "{step}");
+        assert!(found(step).contains("not allowed inside `on stop`"), "{step}");
     }
 }
 

@@ -2,8 +2,8 @@
 
 use super::{alert, load};
 use heal::event::{Event, Workload};
-use heal::language::ast::Scope;
-use heal::rules::{ConditionResult, Judgement, Outcome, Past, Proposed, RuleFacts, Rules, Verdict};
+use heal::language::ast::LimitScope;
+use heal::rules::{ConditionResult, Judgement, Past, Proposed, RuleFacts, RuleVerdict, Rules, Truth};
 use jiff::{SignedDuration, Timestamp};
 
 const ISSUE: &str = include_str!("../../examples/issue.heal");
@@ -24,7 +24,7 @@ fn crash_loop() -> Event {
 }
 
 fn yes() -> ConditionResult {
-    ConditionResult { outcome: Outcome::Yes, why: "it is 0.3".into() }
+    ConditionResult { outcome: Truth::Yes, why: "it is 0.3".into() }
 }
 
 fn judge(rules: &Rules, event: &Event, answers: &[ConditionResult], past: &Past) -> Judgement {
@@ -35,7 +35,7 @@ fn judge(rules: &Rules, event: &Event, answers: &[ConditionResult], past: &Past)
 fn a_rule_that_applies_explains_why_and_lists_its_requests() {
     let judgement = judge(&load(ISSUE), &crash_loop(), &[yes()], &Past::default());
     insta::assert_snapshot!(judgement.to_string());
-    assert!(matches!(judgement.verdict, Verdict::Ask { alone: true, .. }));
+    assert!(matches!(judgement.verdict, RuleVerdict::Ask { alone: true, .. }));
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn a_rule_that_does_not_apply_shows_the_lines_that_are_false() {
     let event = alert("KubePodCrashLooping", &[("namespace", "pay"), ("severity", "info")]);
     let past = Past {
         healed: Some(ago(12)),
-        asked: [(Scope::Workload, vec![ago(5), ago(30), ago(59), ago(61)])].into(),
+        asked: [(LimitScope::Workload, vec![ago(5), ago(30), ago(59), ago(61)])].into(),
     };
     let judgement = judge(&load(ISSUE), &event, &[yes()], &past);
     insta::assert_snapshot!(judgement.to_string());
@@ -51,10 +51,10 @@ fn a_rule_that_does_not_apply_shows_the_lines_that_are_false() {
 
 #[test]
 fn a_person_must_approve_if_a_condition_is_unknown() {
-    let missing = ConditionResult { outcome: Outcome::Unknown, why: "no such metric".into() };
+    let missing = ConditionResult { outcome: Truth::Unknown, why: "no such metric".into() };
     for answers in [&[missing][..], &[]] {
         let judgement = judge(&load(ISSUE), &crash_loop(), answers, &Past::default());
-        assert!(matches!(judgement.verdict, Verdict::Ask { alone: false, .. }), "{judgement}");
+        assert!(matches!(judgement.verdict, RuleVerdict::Ask { alone: false, .. }), "{judgement}");
         assert!(judgement.to_string().contains("with a person's approval, because a condition is unknown"));
     }
 }
@@ -62,9 +62,8 @@ fn a_person_must_approve_if_a_condition_is_unknown() {
 #[test]
 fn a_false_condition_decides_even_if_another_is_unknown() {
     let source = "rule \"a\" {\n on alert \"A\"\n when promql(\"a\") > 1\n when promql(\"b\") > 1\n then [ notify(\"#ops\") ]\n}";
-    let answers =
-        [Outcome::Unknown, Outcome::No].map(|outcome| ConditionResult { outcome, why: String::new() });
-    assert_eq!(judge(&load(source), &alert("A", &[]), &answers, &Past::default()).verdict, Verdict::Not);
+    let answers = [Truth::Unknown, Truth::No].map(|outcome| ConditionResult { outcome, why: String::new() });
+    assert_eq!(judge(&load(source), &alert("A", &[]), &answers, &Past::default()).verdict, RuleVerdict::Not);
 }
 
 #[test]
@@ -73,8 +72,8 @@ fn limit_and_unless_end_after_exactly_their_duration() {
     let rules = load(source);
     let applies = |healed: Option<i64>, asked: &[i64]| {
         let asked = asked.iter().map(|minutes| ago(*minutes)).collect();
-        let past = Past { healed: healed.map(ago), asked: [(Scope::Cluster, asked)].into() };
-        judge(&rules, &alert("A", &[]), &[], &past).verdict != Verdict::Not
+        let past = Past { healed: healed.map(ago), asked: [(LimitScope::Cluster, asked)].into() };
+        judge(&rules, &alert("A", &[]), &[], &past).verdict != RuleVerdict::Not
     };
     assert!(applies(None, &[]));
     assert!(applies(Some(30), &[]) && !applies(Some(29), &[]));
@@ -87,7 +86,7 @@ fn limit_and_unless_end_after_exactly_their_duration() {
 fn a_resolved_event_starts_nothing() {
     let mut event = crash_loop();
     event.state = heal::event::State::Resolved;
-    assert_eq!(judge(&load(ISSUE), &event, &[yes()], &Past::default()).verdict, Verdict::Not);
+    assert_eq!(judge(&load(ISSUE), &event, &[yes()], &Past::default()).verdict, RuleVerdict::Not);
 }
 
 #[test]

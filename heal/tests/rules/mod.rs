@@ -5,7 +5,7 @@ mod matching;
 mod runbooks;
 
 use heal::event::Event;
-use heal::intake::{Context, Scope, read};
+use heal::intake::{AllowedClusters, IntakeContext, read};
 use heal::language::Catalogue;
 use heal::rules::{RuleFile, Rules};
 use serde_json::json;
@@ -22,7 +22,9 @@ pub fn alert(name: &str, labels: &[(&str, &str)]) -> Event {
     all.insert("alertname".into(), json!(name));
     let alert = json!({"status": "firing", "labels": all, "startsAt": "2026-02-03T04:00:00Z"});
     let body = serde_json::to_vec(&json!({"version": "4", "alerts": [alert]})).unwrap();
-    let context =
-        Context { scope: Scope::Any(Some("prod-eu")), received: "2026-02-03T04:05:06Z".parse().unwrap() };
+    let context = IntakeContext {
+        scope: AllowedClusters::Any(Some("prod-eu")),
+        received: "2026-02-03T04:05:06Z".parse().unwrap(),
+    };
     read(&body, context).unwrap().events.remove(0)
 }

@@ -2,10 +2,10 @@
 
 use super::{Environment, practice};
 use heal::Healer;
-use heal::intake::{Context, Scope, read};
+use heal::intake::{AllowedClusters, IntakeContext, read};
 use heal::language::parse;
 use heal::react::condition::answer;
-use heal::rules::{Outcome, RulesHandle};
+use heal::rules::{RulesHandle, Truth};
 use serde_json::json;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -34,9 +34,10 @@ async fn petrels_own_machine_never_answers_for_a_node() {
     let labels = json!({"alertname": "DiskFull", "node": "worker-7"});
     let alert = json!({"status": "firing", "labels": labels, "startsAt": "2026-02-03T04:00:00Z"});
     let message = json!({"version": "4", "alerts": [alert]}).to_string();
-    let context = Context { scope: Scope::Any(Some("prod")), received: jiff::Timestamp::now() };
+    let context =
+        IntakeContext { scope: AllowedClusters::Any(Some("prod")), received: jiff::Timestamp::now() };
     let event = read(message.as_bytes(), context).unwrap().events.remove(0);
     let answer = answer(&healer, &file.rules[0].value.when[0].value, &event).await;
-    assert_eq!(answer.outcome, Outcome::Unknown);
+    assert_eq!(answer.outcome, Truth::Unknown);
     assert!(answer.why.contains("no [[cluster.host]] of prod"), "{}", answer.why);
 }

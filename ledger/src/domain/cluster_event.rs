@@ -31,7 +31,8 @@ pub struct EventSearch {
     pub cluster: String,
     /// `None` selects all namespaces. An empty name selects cluster-scoped objects.
     pub namespace: Option<String>,
-    /// Kind and name of an object. Also selects the objects that it owns, and others with its name.
+    /// Kind and name of an object. Also selects the objects that it owns, and other objects with
+    /// the same name.
     pub object: Option<(String, String)>,
     pub reason: Option<String>,
     /// Words that the message must contain in this order. The beginning of a word is enough.

@@ -13,7 +13,8 @@ pub struct Quorum {
     pub within_s: u32,
     /// The approver must type the cluster's name.
     pub type_cluster: bool,
-    /// The approver must confirm the plan with a passkey. Not stored if false, like in older rows.
+    /// The approver must confirm the plan with a passkey. Omitted from JSON if false, to match
+    /// older rows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub passkey: bool,
 }
@@ -43,7 +44,7 @@ impl Decision {
     }
 
     pub fn needs_pull_request(&self) -> bool {
-        // The name of a target can come before the text.
+        // The reason may start with the name of a target.
         matches!(self, Decision::Refuse { reason, .. } if reason.ends_with(NEEDS_PULL_REQUEST))
     }
 }
@@ -90,11 +91,11 @@ impl fmt::Display for Refusal {
             Refusal::TooLate { because, .. } => write!(f, "Too late: {because}."),
             Refusal::OwnRequest => write!(f, "You asked for this yourself; someone else must approve it."),
             Refusal::NotEntitled { groups } => {
-                write!(f, "Your vote does not count here. Ask someone in {}.", groups.join(" or "))
+                write!(f, "You may not vote on this request. Ask someone in {}.", groups.join(" or "))
             }
             Refusal::VotedAlready => write!(f, "You have already voted on this plan."),
             Refusal::TypeCluster { cluster } => {
-                write!(f, "This cluster is guarded: type its name, {cluster}, to approve.")
+                write!(f, "To approve, type the name of the cluster: {cluster}")
             }
             Refusal::Passkey => {
                 write!(f, "This needs your passkey: approve it on the request's page in the console.")

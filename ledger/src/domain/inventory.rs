@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// Maximum number of differences that a version lists. It only counts the others.
+/// Maximum number of differences that a version lists. Further differences are only counted.
 const MOST_DIFFERENCES: usize = 5;
 /// Maximum length of a value in a difference, in characters.
 const LONGEST_VALUE: usize = 60;
@@ -51,8 +51,7 @@ pub struct ObjectDetails {
     pub phase: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// What a pod, or each pod of a workload, requests, in cores, bytes or pieces. For quotas, what
-    /// is used.
+    /// Resource requests per pod, in cores, bytes or units. For a quota, the resources in use.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub requests: BTreeMap<String, f64>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -66,8 +66,8 @@ impl Mask<'_> {
             Step::Http { address, body, .. } => {
                 (*address, *body) = (self.formula(address), self.value(body.take()));
             }
-            // The diff of the plan already shows the chart without its secrets. A digest would let
-            // people check a guess of a secret.
+            // The diff of the plan already shows the chart without its secrets. With a digest,
+            // people could brute-force a secret.
             Step::Helm { chart, history, .. } => {
                 *chart = Value::Null;
                 history.clear();

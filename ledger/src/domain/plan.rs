@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// The kind of row that [`Keys::sign`] gets for digests of plans.
+/// The `kind` argument of [`Keys::sign`] for plan digests.
 const DIGEST: &str = "plan";
 
 /// A complete description of what an action will do.
@@ -86,7 +86,7 @@ pub struct Item {
 }
 
 /// The condition of an `on stop` block, and its steps with their indexes.
-pub type Stop<'a> = (Option<&'a Formula>, Vec<(u32, &'a Step)>);
+pub type StopBlock<'a> = (Option<&'a Formula>, Vec<(u32, &'a Step)>);
 
 /// A plan without secrets, which people can read.
 pub type MaskedPlan = Plan<MaskedStep>;
@@ -150,10 +150,10 @@ impl<S: AsRef<Step>> Plan<S> {
         }
     }
 
-    /// Returns what the run must still do if it ends now: the condition and steps of each `on stop`
-    /// block that it has passed, the last block first. The indexes belong to [`Phase::Stop`].
-    /// Returns nothing if all steps are done.
-    pub fn on_stop(&self, records: &[StepRecord]) -> Vec<Stop<'_>> {
+    /// Returns the `on stop` blocks to execute if the run ends now. These are the blocks that the
+    /// run has passed, in reverse order. Their step indexes refer to [`Phase::Stop`]. Returns
+    /// nothing if all steps are done.
+    pub fn on_stop(&self, records: &[StepRecord]) -> Vec<StopBlock<'_>> {
         let is_over = |index: u32| {
             records.iter().any(|record| {
                 (record.phase, record.index) == (Phase::Act, index)
@@ -175,9 +175,8 @@ impl<S: AsRef<Step>> Plan<S> {
         passed
     }
 
-    /// Returns when a temporary change ends. `None` if it is not in effect. In effect means that
-    /// only the last step is left, which waits for the end. `records` are the checkpoints of the
-    /// run.
+    /// Returns when a temporary change ends. Returns `None` unless the run has reached its last
+    /// step, which waits for that time. `records` are the checkpoints of the run.
     pub fn temporary_until(&self, records: &[StepRecord]) -> Option<Timestamp> {
         let Step::Wait { conditions, within_s } = self.steps.last()?.as_ref() else { return None };
         let is_pause = matches!(conditions.as_slice(), [Condition::Live { until: None, fails: None, .. }]);
@@ -199,8 +198,8 @@ impl<S: AsRef<Step>> Plan<S> {
                     && matches!(record.state, StepState::Done | StepState::Unknown)
             })
         };
-        // Undo steps are in reverse order, so their first `NoUndo` marker belongs to the last one
-        // in `steps`.
+        // Undo steps are in reverse order: the first `NoUndo` marker in `undo` matches the last
+        // marker in `steps`.
         let mut markers =
             (0..self.steps.len()).rev().filter(|index| matches!(self.steps[*index].as_ref(), Step::NoUndo));
         let end = self
@@ -247,8 +246,8 @@ impl Plan {
     /// the same: the `resourceVersion`, the impact, the wording, and line numbers and unchanged
     /// lines of the diff.
     ///
-    /// People see the digest next to the masked plan. It is computed with a secret key, because
-    /// otherwise people could guess a short secret and check the guess.
+    /// People see the digest next to the masked plan. The digest is keyed, so that nobody can use
+    /// it to brute-force a short secret.
     pub fn digest(&self, keys: &Keys) -> Digest {
         let signature = keys.sign(DIGEST, &self.approved());
         let tag = signature.rsplit(':').next().and_then(|tag| tag.parse().ok());

@@ -31,7 +31,7 @@ pub enum Asks {
     /// Somebody denied the remaining steps. Asks what to do about the changes so far.
     Denied { why: String },
     /// Asks whether undo may restore the old value of a setting. Petrel cannot tell whether
-    /// somebody else has changed the setting since the run did.
+    /// somebody else has changed the setting after the run changed it.
     Overwrite { why: String },
     /// A break-glass request has interrupted the run. Asks whether the run may continue.
     Paused { by: RequestId },

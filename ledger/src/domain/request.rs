@@ -43,7 +43,7 @@ impl Ask {
         self.parameters["started_by"].as_str()
     }
 
-    /// Creates an ask without options. The gate later sets the person behind the actor.
+    /// Creates an `Ask` without options. The gate later sets the person behind the actor.
     pub fn new(key: String, actor: Actor, action: &str, target: Target) -> Ask {
         Ask {
             key,
@@ -272,7 +272,7 @@ impl Request {
                     // The request was still waiting for something else, such as the end of a
                     // freeze.
                     Some((_, until)) if !until.starts_with(PLANNED) => format!("it expired before {until}"),
-                    _ => "no worker took it in time".to_string(),
+                    _ => "no worker started it in time".to_string(),
                 }
             }
             (_, Err(refusal)) => return Err(refusal),
@@ -293,8 +293,8 @@ impl Request {
         }
         let note = format!("{}{WAITING}{}", self.approval(), wait.until);
         let expires_at = match (self.ask.not_before, wait.at, self.expires_at) {
-            // The wait does not extend this limit: nobody expects a change hours after its planned
-            // start.
+            // Waiting does not extend the expiry of a request with a planned start, because nobody
+            // expects the change hours later.
             (Some(_), ..) => self.approved_until(now),
             (None, None, Some(at)) => at,
             (None, at, _) => approval_ends(at.unwrap_or(now)),

@@ -144,7 +144,7 @@ fn an_approval_for_a_planned_start_expires_soon_after_it_whatever_delays_the_run
     assert_eq!(request.clone().resume(at(5_500)).unwrap().expires_at, Some(ends));
     let note = |request: Request| request.expire(ends).unwrap().note.unwrap();
     assert_eq!(note(request), "it expired before the freeze ends");
-    assert_eq!(note(planned(allow())), "no worker took it in time");
+    assert_eq!(note(planned(allow())), "no worker started it in time");
 
     let long = Decision::Needs { rule: "prod".into(), quorum: Quorum { within_s: 90_000, ..quorum(1) } };
     assert_eq!(planned(long).expires_at, Some(ends), "a later vote would have no effect");

@@ -12,7 +12,7 @@ pub struct Run {
     pub phase: Phase,
     /// How often workers have claimed the run. More than once means that another worker took over.
     pub attempt: u32,
-    /// When verification fails if the conditions do not hold. The progress of a rollout extends it.
+    /// The deadline of verification. It is extended while a rollout makes progress.
     pub verify_until: Option<Timestamp>,
     /// All conditions hold. The run only checks them once more, after the next GitOps sync.
     #[serde(default)]

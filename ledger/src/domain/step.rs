@@ -120,8 +120,8 @@ pub enum Step {
         chart: Value,
         /// The release, and the objects that it contains before or after the step.
         objects: Vec<ObjectRef>,
-        /// The number and the digest of each revision before the step. Others can write to the
-        /// history, so the runner refuses different content.
+        /// The number and the digest of each revision before the step. The runner refuses a
+        /// revision that somebody has changed since.
         #[serde(default)]
         history: Vec<(u32, String)>,
     },
@@ -169,7 +169,7 @@ impl Step {
         }
     }
 
-    /// Whether no single Kubernetes object shows the result of the step.
+    /// Whether the result of the step cannot be read back from a single Kubernetes object.
     pub fn is_outside(&self) -> bool {
         matches!(
             self,
@@ -236,7 +236,7 @@ impl Step {
         reads
     }
 
-    /// Replaces reads by their values as far as these are known.
+    /// Fills in the external values ("reads") that are already known.
     pub fn with_known(&self, known: &LiveValues) -> Result<Step, String> {
         let mut step = self.clone();
         match &mut step {

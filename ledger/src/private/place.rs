@@ -12,7 +12,7 @@ use tokio::process::Command;
 const LONGEST_SOCKET_DIR: usize = 107 - "/.s.PGSQL.5432.lock".len();
 /// The system user that runs the server if Petrel runs as root.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct User {
+pub(super) struct SystemUser {
     pub(super) uid: u32,
     pub(super) gid: u32,
 }
@@ -57,7 +57,7 @@ pub(super) async fn installed(version: Option<&str>) -> Option<PathBuf> {
 }
 
 /// Returns the system user `nobody`, which owns no files and cannot log in.
-pub(super) fn nobody() -> User {
+pub(super) fn nobody() -> SystemUser {
     let line = fs::read_to_string("/etc/passwd").unwrap_or_default();
     let mut ids = line
         .lines()
@@ -65,7 +65,7 @@ pub(super) fn nobody() -> User {
         .into_iter()
         .flat_map(|line| line.split(':').skip(2).take(2))
         .filter_map(|id| id.parse().ok());
-    User { uid: ids.next().unwrap_or(65534), gid: ids.next().unwrap_or(65534) }
+    SystemUser { uid: ids.next().unwrap_or(65534), gid: ids.next().unwrap_or(65534) }
 }
 
 /// Returns a directory that the server's user can access. If a parent of `dir` is not accessible,
@@ -93,14 +93,14 @@ pub(super) fn within_reach(dir: &Path) -> Result<PathBuf, PrivateError> {
 }
 
 /// Creates a directory that only root and the server's user can access.
-pub(super) fn private_folder(path: &Path, user: Option<User>) -> Result<(), PrivateError> {
+pub(super) fn private_folder(path: &Path, user: Option<SystemUser>) -> Result<(), PrivateError> {
     match fs::DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
             return Err(file("create", path)(error));
         }
         _ => {}
     }
-    if let Some(User { uid, gid }) = user {
+    if let Some(SystemUser { uid, gid }) = user {
         std::os::unix::fs::lchown(path, Some(uid), Some(gid)).map_err(file("change the owner of", path))?;
     }
     fs::set_permissions(path, Permissions::from_mode(0o700)).map_err(file("change the permissions of", path))
@@ -108,7 +108,7 @@ pub(super) fn private_folder(path: &Path, user: Option<User>) -> Result<(), Priv
 
 /// Returns the directory of the socket: `dir/socket`, or a short temporary directory if that path
 /// is too long or contains special characters. The file `dir/socket-dir` stores the choice.
-pub(super) fn socket_dir(dir: &Path, user: Option<User>) -> Result<PathBuf, PrivateError> {
+pub(super) fn socket_dir(dir: &Path, user: Option<SystemUser>) -> Result<PathBuf, PrivateError> {
     let plain = |path: &Path| {
         let text = path.to_string_lossy();
         text.len() <= LONGEST_SOCKET_DIR

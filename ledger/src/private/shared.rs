@@ -108,7 +108,8 @@ impl PrivatePostgres {
         Ok(template)
     }
 
-    /// Deletes old test databases. Tests do not delete their own, because a killed test could not.
+    /// Deletes old test databases. Tests cannot be relied on to clean up, because they may be
+    /// killed.
     async fn drop_old_test_databases(&self) -> Result<(), PrivateError> {
         let mut admin = self.admin("postgres").await?;
         let query = sqlx::query_as(

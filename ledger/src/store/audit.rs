@@ -117,8 +117,7 @@ impl Ledger {
             query.push(" and id < ").push_bind(before);
         }
         query.push(" order by id desc limit ").push(filter.limit);
-        // Ids increase within a seal. So the entry is in the first seal whose last id is not
-        // smaller, or in a later seal.
+        // Ids increase within a seal, so skip all seals whose last id is below the id of the entry.
         query.push(
             ") e left join lateral (
                  select first_seq + array_position(entry_id, e.id) - 1 seq from seal

@@ -12,7 +12,7 @@ pub struct DueCall {
     pub incident: IncidentId,
     /// The key of the page in the paging service, if people were paged.
     pub page: Option<String>,
-    /// The key of a page whose delivery is not confirmed.
+    /// The key of an on-call page whose delivery is not confirmed.
     pub sent: Option<String>,
     due_at: DateTime<Utc>,
 }
@@ -49,8 +49,8 @@ impl Ledger {
         query.execute(&self.pool).await.map(drop).map_err(sql("store whom to call about an incident"))
     }
 
-    /// Stores the key of a page before sending it. So Petrel can resolve the page even if the
-    /// answer of the paging service is lost.
+    /// Stores the key of an on-call page before sending it, so that Petrel can resolve the page
+    /// even if the paging service's answer is lost.
     pub async fn begin_page(&self, incident: IncidentId, key: &str) -> Result<()> {
         let query = sqlx::query!(
             "/* call.page */ update incident_call set sent = $2 where incident = $1",
@@ -75,7 +75,7 @@ impl Ledger {
         query.execute(&self.pool).await.map(drop).map_err(sql("store that people were paged"))
     }
 
-    /// Whether another open incident may have used the same key for a page.
+    /// Whether another open incident may have used the same key to page people.
     pub async fn is_paged_for_others(&self, due: &DueCall, key: &str) -> Result<bool> {
         let query = sqlx::query_scalar!(
             r#"select exists (select from incident_call where (page = $1 or sent = $1) and incident <> $2) as "exists!""#,

@@ -16,7 +16,7 @@ const LINK_TAG: &[u8] = b"petrel.link.v1";
 
 /// The row of an entry in PostgreSQL's binary format. It is hashed without decoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Content<'a> {
+pub(crate) struct HashedRow<'a> {
     pub id: i64,
     /// Microseconds since 2000-01-01 UTC, the epoch of PostgreSQL.
     pub at: i64,
@@ -28,14 +28,14 @@ pub(crate) struct Content<'a> {
     pub body: &'a [u8],
 }
 
-impl<'a> Content<'a> {
+impl<'a> HashedRow<'a> {
     /// Reads the columns of `select id, at, kind, actor, request, body` in binary format. Returns
     /// `None` if a column has an unexpected format.
-    pub fn from_columns(columns: &[Option<&'a [u8]>]) -> Option<Content<'a>> {
+    pub fn from_columns(columns: &[Option<&'a [u8]>]) -> Option<HashedRow<'a>> {
         let &[Some(id), Some(at), Some(kind), Some(actor), request, Some(body)] = columns else {
             return None;
         };
-        Some(Content {
+        Some(HashedRow {
             id: i64::from_be_bytes(id.try_into().ok()?),
             at: i64::from_be_bytes(at.try_into().ok()?),
             kind,
@@ -82,8 +82,8 @@ mod tests {
 
     type Owned = (i64, i64, Vec<u8>, Vec<u8>, Option<[u8; 16]>, Vec<u8>);
 
-    fn content(of: &Owned) -> Content<'_> {
-        Content {
+    fn content(of: &Owned) -> HashedRow<'_> {
+        HashedRow {
             id: of.0,
             at: of.1,
             kind: &of.2,
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn the_encoding_is_the_one_that_existing_chains_were_sealed_with() {
-        let entry = Content {
+        let entry = HashedRow {
             id: 7,
             at: 1,
             kind: b"vote.approved",

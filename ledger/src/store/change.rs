@@ -74,8 +74,8 @@ pub(super) async fn queue_run(
     query.execute(tx).await.map(drop).map_err(sql("queue a run"))
 }
 
-/// Returns the key that a run locks, usually its target. A drill only locks out other drills,
-/// because another run must be able to repair the target.
+/// Returns the key that a run locks, usually its target. A drill blocks only other drills, because
+/// a normal run must be able to repair the target.
 fn locked_target(request: &Request) -> String {
     let target = request.plan.target.key();
     match request.ask.action.as_str() {

@@ -1,5 +1,5 @@
-//! Checkpoints: signed ends of the audit log's hash chain. If you keep them outside of the
-//! database, they reveal a truncated or replaced chain.
+//! A checkpoint is a signed copy of the latest hash in the audit log's chain. Checkpoints that are
+//! kept outside the database reveal a truncated or replaced chain.
 
 use crate::store::time::micros;
 use crate::{Ledger, LedgerError, Result, sql};

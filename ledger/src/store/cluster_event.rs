@@ -122,7 +122,8 @@ fn series(event: &ClusterEvent) -> Uuid {
 fn words(text: &str) -> (String, String) {
     let words = text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
     let words: Vec<String> = words.map(str::to_lowercase).collect();
-    // Match only whole numbers. Thousands begin with `7`, and the index would read them all.
+    // Match numbers exactly, not by prefix. A prefix such as `7` would match thousands of index
+    // entries.
     let is_number = |word: &str| word.bytes().all(|byte| byte.is_ascii_digit());
     let term = |word: &String| if is_number(word) { word.clone() } else { format!("{word}:*") };
     let query = words.iter().map(term).collect::<Vec<_>>().join(" & ");

@@ -51,12 +51,12 @@ impl CopyReader {
         while !bytes.is_empty() && !self.ended {
             columns.clear();
             match one_row(bytes, &mut columns)? {
-                Parsed::Row(rest) => {
+                CopyItem::Row(rest) => {
                     row(&columns)?;
                     bytes = rest;
                 }
-                Parsed::End => self.ended = true,
-                Parsed::Partial => {
+                CopyItem::End => self.ended = true,
+                CopyItem::Partial => {
                     self.rest = bytes.to_vec();
                     break;
                 }
@@ -77,32 +77,34 @@ fn header(bytes: &[u8]) -> Result<Option<&[u8]>, NotACopy> {
     Ok(after.get(length..))
 }
 
-enum Parsed<'a> {
+enum CopyItem<'a> {
     Row(&'a [u8]),
     End,
     Partial,
 }
 
-fn one_row<'a>(bytes: &'a [u8], columns: &mut Vec<Option<&'a [u8]>>) -> Result<Parsed<'a>, NotACopy> {
-    let Some((count, mut bytes)) = bytes.split_first_chunk() else { return Ok(Parsed::Partial) };
+fn one_row<'a>(bytes: &'a [u8], columns: &mut Vec<Option<&'a [u8]>>) -> Result<CopyItem<'a>, NotACopy> {
+    let Some((count, mut bytes)) = bytes.split_first_chunk() else { return Ok(CopyItem::Partial) };
     let count = i16::from_be_bytes(*count);
     if count == -1 {
-        return Ok(Parsed::End);
+        return Ok(CopyItem::End);
     }
     for _ in 0..count {
-        let Some((length, after)) = bytes.split_first_chunk() else { return Ok(Parsed::Partial) };
+        let Some((length, after)) = bytes.split_first_chunk() else { return Ok(CopyItem::Partial) };
         bytes = after;
         columns.push(match i32::from_be_bytes(*length) {
             -1 => None,
             length => {
                 let length = usize::try_from(length).map_err(|_| NotACopy)?;
-                let Some((value, after)) = bytes.split_at_checked(length) else { return Ok(Parsed::Partial) };
+                let Some((value, after)) = bytes.split_at_checked(length) else {
+                    return Ok(CopyItem::Partial);
+                };
                 bytes = after;
                 Some(value)
             }
         });
     }
-    Ok(Parsed::Row(bytes))
+    Ok(CopyItem::Row(bytes))
 }
 
 /// Reads a one-dimensional `bigint[]` without nulls in binary format.

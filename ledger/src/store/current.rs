@@ -40,7 +40,7 @@ pub(super) async fn lock_run(tx: &mut PgConnection, fence: &Fence) -> Result<Loc
 }
 
 /// A run and its request, both locked.
-#[expect(clippy::large_enum_variant, reason = "one value per call, which is matched at once")]
+#[expect(clippy::large_enum_variant, reason = "values are short-lived, so their size does not matter")]
 pub(super) enum Locked {
     Held {
         run: Run,

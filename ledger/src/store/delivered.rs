@@ -73,8 +73,8 @@ impl Ledger {
     /// Stores a failed attempt. Retries after `wait`, or gives up if all attempts within `patience`
     /// failed. Returns whether it gave up. Does nothing if the claim was lost.
     ///
-    /// A delivery without patience ends at its first failure, and is not reported to operators: a
-    /// person can refuse direct messages.
+    /// If `patience` is zero, the first failure ends the delivery, and operators are not told. This
+    /// is for direct messages, which people can block.
     pub async fn undelivered(
         &self,
         delivery: &Delivery,

@@ -11,7 +11,8 @@ use serde_json::Value;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Delay before retrying a card that this replica cannot read. A newer replica may be able to.
+/// Delay before retrying a card that this replica cannot read. A newer replica may be able to read
+/// it.
 const UNREADABLE_RETRY: Duration = Duration::from_secs(60);
 /// Petrel stops trying to deliver a card that no replica could read for this long. It may be forged.
 const UNREADABLE_PATIENCE: Duration = Duration::from_secs(3600);
@@ -60,7 +61,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// The end of the key of a card that only says that an answer will follow.
+    /// The key suffix of a placeholder card, which says that an answer will follow.
     pub const PROGRESS: &str = ":wait";
 
     pub fn is_progress(&self) -> bool {
@@ -110,10 +111,10 @@ struct DeliveryRow {
 }
 
 impl DeliveryRow {
-    /// Decrypts a card that never changes. Such a card can never edit a message.
+    /// Decrypts a static card. Fails if the delivery would edit an existing message.
     fn said(&self, keys: &Keys) -> Result<Value, String> {
         if self.message.is_some() {
-            return Err("it would replace another message".into());
+            return Err("the card would replace another message".into());
         }
         let (key, said) = (self.key.as_deref().unwrap_or_default(), self.said.as_deref().unwrap_or_default());
         decrypt(keys, &said_card(key, &self.place, self.only_for.as_deref()), said)

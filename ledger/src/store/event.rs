@@ -110,8 +110,8 @@ impl Ledger {
         Ok(rows.into_iter().map(waiting).collect())
     }
 
-    /// Lists clusters with active alerts, except those in `except`. Only alerts count whose source
-    /// is `prefix` followed by the cluster's name.
+    /// Lists clusters with active alerts, except those in `except`. Considers only alerts whose
+    /// source is `prefix` followed by the cluster's name.
     pub async fn reported_clusters(&self, prefix: &str, except: &[&str]) -> Result<Vec<String>> {
         let query = sqlx::query_scalar!(
             r#"select distinct cluster as "cluster!" from trouble

@@ -12,8 +12,8 @@ use sqlx::PgConnection;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Petrel ignores older messages. An attacker could insert a message again after Petrel has deleted
-/// it (`migrations/0026_signed.sql`).
+/// Maximum age of a message. Without this limit, an attacker could replay a message after Petrel
+/// has deleted it (`migrations/0026_signed.sql`).
 const OLDEST: SignedDuration = SignedDuration::from_hours(5 * 24);
 
 /// A command or a click of a person.
@@ -87,7 +87,7 @@ struct InboxRow {
 
 /// The signed fields of a message. Petrel signs it after the platform or session authenticated it.
 #[derive(Serialize)]
-struct Signed<'a> {
+struct SignedMessage<'a> {
     id: Uuid,
     key: &'a str,
     actor: &'a str,
@@ -99,8 +99,8 @@ struct Signed<'a> {
 }
 
 impl InboxRow {
-    fn signed(&self) -> Signed<'_> {
-        Signed {
+    fn signed(&self) -> SignedMessage<'_> {
+        SignedMessage {
             id: self.id,
             key: &self.key,
             actor: &self.actor,
@@ -142,7 +142,7 @@ impl Ledger {
         let corrupt = |why: String| LedgerError::Corrupt { what: "receive an event", why };
         let id = InboxId::new().0;
         let event = encrypt(&self.keys, &("message", id), &arrival.event);
-        let signed = Signed {
+        let signed = SignedMessage {
             id,
             key: &arrival.key,
             actor: arrival.actor.as_str(),
@@ -175,7 +175,7 @@ impl Ledger {
 
     /// Claims unhandled events, oldest first (`SKIP LOCKED`). Events are free if their claim has
     /// expired, or if their worker has lost its connection to the database. That worker may still
-    /// be running, so an event can be handled twice, with the same effect as once.
+    /// be running, so handling an event must be idempotent.
     ///
     /// Rejects events that are too old or have no valid signature. Skips events that only a newer
     /// version can read. Stops trying after a hundred claims.
@@ -210,7 +210,7 @@ impl Ledger {
             let id = row.id;
             row.inbound(&self.keys)
                 .inspect_err(
-                    |why| tracing::error!(%id, why, "cannot read an event; a newer replica may be able to"),
+                    |why| tracing::error!(%id, why, "cannot read an event; leaving it for a newer replica"),
                 )
                 .ok()
         };

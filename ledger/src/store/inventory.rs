@@ -329,8 +329,8 @@ async fn store_versions(
                 continue;
             }
             number = number.saturating_add(1);
-            // A tool whose last write is older than the previous version has not made this change.
-            // The real author has left no entry in `managedFields`.
+            // The entry in `managedFields` is older than the previous version, so the author of
+            // this change is unknown.
             if configuration.at < stored_at && configuration.request.is_none() {
                 (configuration.at, configuration.manager) = (object.changed_at, String::new());
             }

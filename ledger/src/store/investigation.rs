@@ -50,8 +50,8 @@ impl Investigation {
 }
 
 impl Ledger {
-    /// Starts an investigation, unless this identity already has one of the same incident. A person
-    /// may start `per_hour` investigations with all `identities` together. If that limit is
+    /// Starts an investigation, unless this identity is already investigating the incident. A
+    /// person may start `per_hour` investigations with all `identities` together. If that limit is
     /// reached, returns when the next one is possible.
     pub async fn begin_investigation(
         &self,
@@ -146,8 +146,8 @@ impl Ledger {
         query.execute(&self.pool).await.map(drop).map_err(sql("continue an investigation"))
     }
 
-    /// Returns the cost of all investigations that began after `since`. Ignores those that began
-    /// more than two days later, because they are forged.
+    /// Returns the cost of all investigations that began after `since`. Start times more than two
+    /// days after `since` are forged, and are ignored.
     pub async fn investigation_cost(&self, since: Timestamp) -> Result<f64> {
         let query = sqlx::query_scalar!(
             r#"select coalesce(sum(cost), 0) as "cost!" from investigation

@@ -34,7 +34,7 @@ impl Relay {
         }
         // A URL has brackets around an IPv6 address.
         let server = (host.trim_matches(['[', ']']).to_string(), port);
-        // A name that begins with NUL needs no file.
+        // A leading NUL makes this an abstract socket, which needs no file.
         let folder = format!("\0petrel-{}", Uuid::new_v4().simple());
         let listener = UnixListener::bind(format!("{folder}/.s.PGSQL.{port}"))?;
         *options = options.clone().socket(folder);
@@ -45,7 +45,7 @@ impl Relay {
     pub async fn serve(self) {
         loop {
             let Ok((client, _)) = self.listener.accept().await else {
-                // The process has too many open files.
+                // Accepting fails if the process has too many open files. Wait and retry.
                 sleep(RETRY).await;
                 continue;
             };
@@ -63,7 +63,7 @@ async fn relay(mut client: UnixStream, server: (String, u16)) {
         let mut server = timeout(DEAD_AFTER, connect(&server)).await??;
         tokio::io::copy_bidirectional_with_sizes(&mut client, &mut server, 64 << 10, 64 << 10).await
     };
-    // sqlx only sees that the connection has ended.
+    // Log the cause here, because sqlx only sees a closed connection.
     if let Err(error) = relayed.await
         && !matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset)
     {

@@ -27,9 +27,9 @@ pub struct Lease {
 }
 
 impl Ledger {
-    /// Runs `work` in one replica at a time until `stop`. The work is dropped when another replica
-    /// takes the lease, and starts again when this replica gets it back. The work must return soon
-    /// after `stop`.
+    /// Runs `work` in one replica at a time until `stop`. The work is cancelled when another
+    /// replica takes the lease, and starts again when this replica gets it back. The work must
+    /// return soon after `stop`.
     ///
     /// A replica that loses its database connection continues, so two replicas can overlap for a
     /// moment. Use this only for work that may safely run twice.
@@ -59,7 +59,7 @@ impl Ledger {
                 Ok(None) => {}
                 Err(error) => tracing::warn!(%error, lease = name, "could not take a lease; trying again"),
             }
-            // Replicas that started at the same time should not ask at the same time.
+            // Add jitter, so that replicas that started together do not poll together.
             let pause = PROBE.mul_f64(0.75 + rand::random::<f64>() / 2.0);
             tokio::select! {
                 biased;

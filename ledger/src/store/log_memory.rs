@@ -26,7 +26,7 @@ pub struct LogMemory {
 impl Ledger {
     /// Locks the state of an intake, and reads the state of these logs.
     pub async fn log_memory(&self, intake: &str, logs: &[String]) -> Result<LogMemory> {
-        let wrong = sql("read what log rules remember");
+        let wrong = sql("read the state of log rules");
         let mut tx = self.pool.begin().await.map_err(wrong)?;
         let query =
             sqlx::query!("select pg_advisory_xact_lock(hashtext('petrel.log_memory'), hashtext($1))", intake);
@@ -47,14 +47,14 @@ impl Ledger {
         Ok(LogMemory { tx, intake: intake.into(), docs, room })
     }
 
-    /// Returns up to 500 logs by intake that have received nothing since `before`. Also returns
-    /// logs with a time in the future, which is forged and would never expire.
+    /// Returns up to 500 logs that have received nothing since `before`, grouped by intake. Also
+    /// returns logs with a time in the future, which is forged and would never expire.
     pub async fn resting_logs(&self, before: Timestamp) -> Result<HashMap<String, Vec<String>>> {
         let query = sqlx::query!(
             "select intake, log from log_memory where at < $1 or at > $1::timestamptz + interval '1 day' order by at limit 500",
             utc(before)
         );
-        let rows = query.fetch_all(&self.pool).await.map_err(sql("read what log rules remember"))?;
+        let rows = query.fetch_all(&self.pool).await.map_err(sql("read the state of log rules"))?;
         let mut logs: HashMap<String, Vec<String>> = HashMap::new();
         rows.into_iter().for_each(|row| logs.entry(row.intake).or_default().push(row.log));
         Ok(logs)
@@ -64,7 +64,7 @@ impl Ledger {
 impl LogMemory {
     /// Replaces the state of these logs. Deletes the state of logs with `None`.
     pub async fn store(mut self, changed: Vec<(String, Option<Value>)>, now: Timestamp) -> Result<()> {
-        let wrong = sql("store what log rules remember");
+        let wrong = sql("store the state of log rules");
         let (kept, gone): (Vec<_>, Vec<_>) = changed.into_iter().partition(|(_, doc)| doc.is_some());
         let gone: Vec<String> = gone.into_iter().map(|(log, _)| log).collect();
         let (logs, docs): (Vec<String>, Vec<String>) =

@@ -172,10 +172,10 @@ impl Ledger {
             // The generic plan assumes that a bound `LIMIT` selects 10 % of a table, so lists write
             // their limit into the text of the statement.
             .options([("plan_cache_mode", "force_generic_plan")])
-            // Generic plans are kept. A plan made while a table is small would read the whole table
-            // later.
+            // Generic plans are cached. A sequential scan that was chosen for a small table would
+            // stay in use after the table has grown.
             .options([("enable_seqscan", "off")])
-            // Compiling queries takes longer than running them.
+            // JIT compilation would take longer than running these queries.
             .options([("jit", "off")]);
         // Connect once before creating the pool, because the pool hides the reason of a failure.
         let first = tokio::time::timeout(CONNECT_WITHIN, PgConnection::connect_with(&options)).await;
@@ -229,7 +229,7 @@ impl Ledger {
 
     /// Checks the connection, and returns the server's version. For readiness and `petrel check`.
     pub async fn ping(&self) -> Result<String> {
-        // Name a table, because an empty database is useless too.
+        // Refer to a table, so that the check also fails if the schema is missing.
         let query = sqlx::query_scalar!(
             r#"select current_setting('server_version') as "version!" where not exists (select from lease where false)"#
         );

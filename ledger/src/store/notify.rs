@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 /// Minimum time between two batches of notifications.
 const GATHER: Duration = Duration::from_millis(5);
-/// Number of wake-ups that a slow receiver can be behind.
+/// Number of wake-ups that are buffered for a slow receiver.
 const KEPT: usize = 4096;
 
 /// A reason for workers to look for work.

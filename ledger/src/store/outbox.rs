@@ -79,8 +79,8 @@ impl Ledger {
         Ok(rows.into_iter().map(|row| (Place(row.place), actor(row.only_for))).collect())
     }
 
-    /// Updates the cards of these requests, because they show something outside of the database
-    /// that has changed.
+    /// Redraws the cards of these requests. Call this when they show changed data from outside the
+    /// database.
     pub async fn redraw(&self, requests: &[RequestId]) -> Result<()> {
         let query = sqlx::query!(
             "/* outbox.redraw */ update card set version = version + 1 where id in (

@@ -75,7 +75,7 @@ impl Ledger {
         each(passkeys.fetch(conn), |row| self.is_signed_passkey(row)).await
     }
 
-    /// Stores a new passkey, and writes a log entry. A known id keeps its owner and its key.
+    /// Stores a new passkey, and writes a log entry. Does not overwrite a passkey with the same id.
     pub async fn add_passkey(&self, person: &Person, actor: &Actor, passkey: &Passkey) -> Result<()> {
         let row = PasskeyRow::new(person, passkey);
         let signature = self.keys.sign("passkey", &row.signed());

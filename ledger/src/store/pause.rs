@@ -30,7 +30,7 @@ pub struct RunWait {
     pub start_by: Timestamp,
     /// Conditions that the poller checks. `None` if only a worker can check them, or if there are
     /// none.
-    pub watch: Option<Watch>,
+    pub watch: Option<PolledConditions>,
     /// When the poller checks `watch` next. Without `watch`, the run wakes at this time.
     pub due_at: Timestamp,
     pub question: Option<RunQuestion>,
@@ -60,7 +60,7 @@ const WARN_BEFORE: SignedDuration = SignedDuration::from_mins(15);
 
 /// Conditions that the poller checks. They contain no secrets.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Watch {
+pub struct PolledConditions {
     pub cluster: String,
     /// The person to impersonate in clusters that require it.
     pub person: Person,
@@ -71,7 +71,7 @@ pub struct Watch {
 #[derive(Clone, Debug, PartialEq)]
 pub struct DueRun {
     pub run: RunId,
-    pub watch: Option<Watch>,
+    pub watch: Option<PolledConditions>,
     pub progress: Option<String>,
     pub until: Option<Timestamp>,
 }
@@ -127,8 +127,8 @@ impl Ledger {
         Ok(None)
     }
 
-    /// Claims up to 200 waiting runs that are due. Each is due again after 5 % of the time that it
-    /// has waited, so a replica that dies only delays the next check.
+    /// Claims up to 200 waiting runs that are due. Each run is due again after 5 % of its waiting
+    /// time so far. If this replica dies, another replica does that check.
     pub async fn due_runs(&self) -> Result<Vec<DueRun>> {
         let query = sqlx::query!(
             "/* run.due */ with due as (
@@ -149,9 +149,9 @@ impl Ledger {
         Ok(due.collect())
     }
 
-    /// Returns the stored form of a watch: its text and a signature. The signature prevents an
-    /// attacker from choosing what the poller reads in a cluster, and in whose name.
-    fn signed_watch(&self, run: RunId, watch: &Watch) -> Result<String> {
+    /// Serializes and signs the conditions that a run waits for. The signature prevents an attacker
+    /// from choosing what the poller reads in a cluster, and in whose name.
+    fn signed_watch(&self, run: RunId, watch: &PolledConditions) -> Result<String> {
         let text = to_json(watch)?;
         let signature = self.keys.sign("watch", &(run, &text));
         to_json(&(text, signature))
@@ -159,7 +159,7 @@ impl Ledger {
 
     /// Returns `None` if the signature is invalid, or if this version cannot read the watch. Then
     /// the next worker of the run checks its conditions.
-    fn read_watch(&self, run: RunId, stored: &str) -> Option<Watch> {
+    fn read_watch(&self, run: RunId, stored: &str) -> Option<PolledConditions> {
         let (text, signature): (String, String) = read(stored).unwrap_or_default();
         let is_signed = self.is_signed("watch", format_args!("of run {run}"), &(run, &text), &signature);
         if is_signed { read(&text).ok() } else { None }
@@ -238,7 +238,7 @@ impl Ledger {
                      progress = $2, question = $3::text::json
                  where id = $1",
                 run.id,
-                format!("paused, because break-glass request {} has the target", by.short()),
+                format!("paused, because break-glass request {} needs the same target", by.short()),
                 self.signed_question(RunId(run.id), &question)?
             );
             query.execute(&mut *tx).await.map_err(wrong)?;
@@ -381,8 +381,8 @@ impl Ledger {
 
 fn not_asked() -> Refusal {
     Refusal::Policy {
-        reason: "This request does not wait for that decision; its card shows what it needs. \
-                 To take back a finished change, use `rollback` or `restore`."
+        reason: "This request is not waiting for that answer. Its card shows the current state. \
+                 To undo a finished change, use `rollback` or `restore`."
             .into(),
     }
 }

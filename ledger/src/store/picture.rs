@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Picture {
+pub struct StoredPicture {
     pub id: PictureId,
     /// A description for people who cannot see the picture.
     pub alt: String,
@@ -19,7 +19,7 @@ pub struct Picture {
 
 impl Ledger {
     /// Stores a picture. Does nothing if the id exists.
-    pub async fn keep_picture(&self, picture: &Picture, now: Timestamp) -> Result<()> {
+    pub async fn keep_picture(&self, picture: &StoredPicture, now: Timestamp) -> Result<()> {
         let query = sqlx::query!(
             "/* picture.keep */ insert into picture (id, alt, svg, png, at, guard) values ($1, $2, $3, $4, $5, $6::text::json)
              on conflict (id) do nothing",
@@ -34,9 +34,9 @@ impl Ledger {
     }
 
     /// Returns `None` if the picture does not exist or was deleted.
-    pub async fn picture(&self, id: PictureId) -> Result<Option<Picture>> {
+    pub async fn picture(&self, id: PictureId) -> Result<Option<StoredPicture>> {
         let query = sqlx::query!("select alt, svg, png, guard from picture where id = $1", id.0);
         let row = query.fetch_optional(&self.pool).await.map_err(sql("read a picture"))?;
-        Ok(row.map(|row| Picture { id, alt: row.alt, svg: row.svg, png: row.png, guard: row.guard }))
+        Ok(row.map(|row| StoredPicture { id, alt: row.alt, svg: row.svg, png: row.png, guard: row.guard }))
     }
 }

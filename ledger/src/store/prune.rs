@@ -47,7 +47,7 @@ fn old_rows(Retention { rooms, events }: Retention) -> [(&'static str, &'static 
         ("room_message", "at < $1 and card_id is null", rooms),
         ("chart", "at < $1", chart::KEPT),
         ("known_object", "gone_at < $1", inventory::KEPT),
-        // Last users of volumes that no longer exist.
+        // Records of which workload last used a volume, if that volume no longer exists.
         (
             "claim_user",
             "until < $1 and not exists (

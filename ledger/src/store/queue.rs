@@ -24,11 +24,12 @@ use std::time::Duration;
 const PATIENCE: u32 = 20;
 /// The reason for ending a run that only another version of Petrel can read.
 const OTHER_VERSION: &str =
-    "Another version of Petrel has planned it, which no longer runs. Request the change again.";
+    "The version of Petrel that planned this request no longer runs. Request the change again.";
 /// The reason for ending a run whose encrypted plan is missing or belongs to another run.
-const NO_PLAN: &str = "Its encrypted plan is missing or was changed in the database, so it cannot run. Request the change again.";
+const NO_PLAN: &str =
+    "The request's encrypted plan is missing or was changed in the database. Request the change again.";
 
-/// The result of a claim. The request is still in the state before the claim.
+/// The row that a claim returns. The request still has its state from before the claim.
 struct ClaimedRow {
     request: String,
     run: String,
@@ -104,7 +105,7 @@ impl Ledger {
                 // More runs may be ready.
                 Ok(None) => self.wake(Wake::Run),
                 Err(error) => {
-                    tracing::error!(%error, "cannot read a claimed run; another replica may when its lease ends")
+                    tracing::error!(%error, "cannot read a claimed run; will retry when its lease expires")
                 }
             }
         }

@@ -47,8 +47,8 @@ impl Ledger {
             if let Some(known) = self.request_by_key(key).await? {
                 return Ok(Stored::Known(known));
             }
-            // An attacker has written a request with this key, for example that of the next
-            // scheduled one. Use a second key, which nobody can guess without the key file.
+            // A forged request already uses this idempotency key, perhaps to block a scheduled
+            // request. Use a signed variant of the key, which an attacker cannot guess.
             let key = format!("{key} {}", self.keys.sign("request key", key));
             let request = Request { ask: Ask { key, ..request.ask.clone() }, ..request.clone() };
             return Box::pin(self.submit(&request, plan, limits, related)).await;
@@ -97,8 +97,9 @@ impl Ledger {
         let (count, stored) = stored_votes(&mut tx, &request).await?;
         let votes: Vec<Vote> = self.votes(id, &stored).into_iter().map(|row| row.vote).collect();
         if votes.len() < count {
-            let reason = "Somebody wrote a vote on this request directly into the database. So it cannot be approved: cancel \
-                          it, tell the administrators of Petrel, and request the change again.";
+            let reason = "Somebody wrote a vote on this request directly into the database, so it \
+                          cannot be approved. Cancel the request, tell the administrators of Petrel, and \
+                          request the change again.";
             return Ok(Voted::Refused(Refusal::Policy { reason: reason.into() }));
         }
         let needs_passkey = vote.verdict == Verdict::Approve
@@ -182,7 +183,7 @@ impl Ledger {
         query.execute(&mut *tx).await.map_err(wrong)?;
         write_state(&mut tx, &request).await?;
         remove_from_queue(&mut tx, &request).await?;
-        // A run that has started must be ended by a worker.
+        // Only a worker can end a run that has started.
         wake_paused(&mut tx, id).await?;
         let body = json!({"why": why, "state": request.state});
         record(&mut tx, id, "request.cancelled", by.as_str(), body, request.updated_at).await?;
@@ -255,7 +256,7 @@ impl Ledger {
 }
 
 /// The result of [`Ledger::submit`].
-#[expect(clippy::large_enum_variant, reason = "one value per call, which is matched at once")]
+#[expect(clippy::large_enum_variant, reason = "values are short-lived, so their size does not matter")]
 #[derive(Clone, Debug, PartialEq)]
 pub enum Stored {
     New,
@@ -268,7 +269,7 @@ pub enum Stored {
 }
 
 /// The result of [`Ledger::vote`].
-#[expect(clippy::large_enum_variant, reason = "one value per call, which is matched at once")]
+#[expect(clippy::large_enum_variant, reason = "values are short-lived, so their size does not matter")]
 #[derive(Clone, Debug, PartialEq)]
 pub enum Voted {
     /// The request after the vote.
@@ -279,7 +280,7 @@ pub enum Voted {
 }
 
 /// The result of a vote or a cancellation.
-#[expect(clippy::large_enum_variant, reason = "one value per call, which is matched at once")]
+#[expect(clippy::large_enum_variant, reason = "values are short-lived, so their size does not matter")]
 #[derive(Clone, Debug, PartialEq)]
 pub enum Decided {
     /// The request after the vote or the cancellation.
@@ -288,7 +289,7 @@ pub enum Decided {
     Refused(Refusal),
 }
 
-/// What else the transaction that stores a new request changes or checks.
+/// Additional changes and checks for the transaction that stores a new request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Related {
     Nothing,
@@ -395,7 +396,7 @@ async fn remove_from_queue(tx: &mut PgConnection, request: &Request) -> Result<(
 
 /// The reason for ending a request without a valid signature.
 pub(super) const FORGED: &str =
-    "somebody wrote it or its approval directly into the database, so it cannot run";
+    "somebody wrote this request or its approval directly into the database, so it cannot run";
 
 /// Ends a forged request and its run, so that it does not block others.
 pub(super) async fn end_forged(

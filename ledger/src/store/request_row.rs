@@ -173,7 +173,7 @@ impl Ledger {
         let id = RequestId(row.id);
         let cancel = self.cancelled_by(id, row.cancel.as_deref(), row.cancel_signature.as_deref());
         let request = row.request().inspect_err(|error| {
-            tracing::warn!(%error, request.id = %id, "a newer version of Petrel has written a request, and handles it");
+            tracing::warn!(%error, request.id = %id, "skipped a request from a newer version of Petrel");
         });
         Some(Request { cancel, ..request.ok()? })
     }

@@ -261,7 +261,8 @@ impl Ledger {
     ) -> Result<Vec<RoomMessage>> {
         let (mut found, mut before) = (Vec::new(), before.unwrap_or(i64::MAX));
         for _ in 0..PAGES {
-            // The limit must be part of the text, as explained in `Ledger::connect`.
+            // The limit must be in the SQL text, not a bound parameter, as explained in
+            // `Ledger::connect`.
             let query = sqlx::query_as(AssertSqlSafe(format!(
                 "select id, place, author, only_for, text, card::text, request, guard::text, at, edited_at, key, card_id, signature
                  from room_message

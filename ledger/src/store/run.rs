@@ -28,7 +28,7 @@ pub struct Replan<'a> {
 }
 
 /// The result of [`Ledger::replan`].
-#[expect(clippy::large_enum_variant, reason = "one value per call, which is matched at once")]
+#[expect(clippy::large_enum_variant, reason = "values are short-lived, so their size does not matter")]
 #[derive(Clone, Debug, PartialEq)]
 pub enum Replanned {
     /// The request with its new plan.
@@ -279,7 +279,8 @@ impl Ledger {
         });
         record(&mut tx, request.id, "request.replanned", &runner, body, now).await?;
         if needed_votes && request.state == RequestState::Refused {
-            // The database trigger does not know that people had approved the earlier plan.
+            // Tell the approvers about the refusal. The trigger that writes notices does not know
+            // that they had approved the earlier plan.
             let query = sqlx::query!(
                 "/* run.refused */ insert into notice (request, revision, kind) values ($1, $2, 'result') on conflict do nothing",
                 request.id.0,

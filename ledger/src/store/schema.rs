@@ -14,8 +14,8 @@ static MIGRATIONS: Migrator = sqlx::migrate!("../migrations");
 const PATIENCE: Duration = Duration::from_secs(600);
 
 /// Permissions of the serving role. It can write only the columns that Petrel writes, and delete
-/// only what `prune.rs` deletes. An attacker with its password can therefore not choose the id of a
-/// log entry, write a seal, or insert a run that already has a worker.
+/// only what `prune.rs` deletes. So an attacker with its password cannot choose the id of a log
+/// entry, write a seal, or insert a run that already has a worker.
 const GRANTS: &[(&str, &str)] = &[
     ("entry", "select, insert (at, kind, actor, request, body)"),
     ("seal", "select"),

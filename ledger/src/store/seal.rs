@@ -42,7 +42,7 @@ impl Ledger {
             }
         }
         if let Err(error) = self.seal_on(&mut conn).await {
-            tracing::warn!(%error, "could not seal the last entries; another replica or the next start will");
+            tracing::warn!(%error, "could not seal the last audit log entries; they will be sealed later");
         }
     }
 

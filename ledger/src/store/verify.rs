@@ -11,7 +11,7 @@ mod walk;
 pub use found::*;
 
 use crate::{Checkpoint, Ledger, Result};
-use read::{RowReader, Snapshots};
+use read::{RowReader, SharedSnapshot};
 use sqlx::PgConnection;
 use std::sync::Arc;
 use walk::{Claimed, Walk};
@@ -25,8 +25,8 @@ impl Ledger {
         checkpoints: &[Checkpoint],
         trusted: &[String],
         mut progress: impl FnMut(u64, u64) + Send,
-    ) -> Result<Verified> {
-        let mut snapshots = Snapshots::open(&self.pool).await?;
+    ) -> Result<AuditResult> {
+        let mut snapshots = SharedSnapshot::open(&self.pool).await?;
         let total = snapshots.length;
         let mut walk = Walk::new(checkpoints, trusted);
         let mut entries = RowReader::entries(&snapshots).await?;
@@ -81,7 +81,7 @@ impl Ledger {
         Ok(found)
     }
 
-    /// Checks the signatures of all rows except requests and what belongs to them.
+    /// Checks the signatures of all rows except requests and their votes, answers and runs.
     async fn check_signatures(&self, conn: &mut PgConnection) -> Result<()> {
         self.check_links(conn).await?;
         self.check_passkeys(conn).await?;

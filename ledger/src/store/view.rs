@@ -12,7 +12,7 @@ use sqlx::{Postgres, QueryBuilder};
 /// Maximum number of undecided requests to return.
 const MOST_UNDECIDED: usize = 200;
 /// Maximum number of pages to read for one list. A list needs more than one page only if forged
-/// rows take the place of others.
+/// rows had to be skipped.
 pub(super) const PAGES: usize = 20;
 
 /// Selects requests. Each field narrows the selection.
@@ -68,7 +68,7 @@ struct ViewRow {
     pull: Option<String>,
 }
 
-/// Which counts the caps of the policy need. All other counts stay 0.
+/// Selects the counts that the policy's caps need. All other counts stay 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counted {
     pub person_last_hour: bool,

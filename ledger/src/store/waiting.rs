@@ -38,7 +38,7 @@ impl Ledger {
                order by u.queued_at"#,
             due.map(utc)
         );
-        // The statement has no limit, so that forged rows do not take the place of others.
+        // The statement has no limit, so that forged rows cannot push real rows out of the result.
         let (mut rows, mut waiting) = (query.fetch(&self.pool), Vec::new());
         while let Some(row) = rows.try_next().await.map_err(sql("list waiting runs"))? {
             waiting.extend(self.request(&row.request).zip(self.run(&row.run)));

@@ -36,8 +36,8 @@ fn bound_to(request: &Request) -> String {
 }
 
 impl Ledger {
-    /// Lists key ids that are missing in this process's key file, although plans of open runs are
-    /// encrypted with them. This process cannot execute these runs.
+    /// Lists the ids of keys that open runs need, but that this process's key file lacks. This
+    /// process cannot execute these runs.
     pub async fn missing_keys(&self) -> Result<Vec<String>> {
         let query = sqlx::query_scalar!(
             "select distinct p.key from run u join encrypted_plan p on p.request = u.request and p.revision = u.revision

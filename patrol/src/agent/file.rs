@@ -94,7 +94,7 @@ pub struct Beginning {
     hash: u64,
 }
 
-pub enum Content {
+pub enum FileContent {
     Plain(File),
     Compressed(Box<Compressed>),
 }
@@ -124,30 +124,30 @@ impl Compressed {
     }
 }
 
-impl Content {
-    pub fn open(path: &Path) -> io::Result<Content> {
+impl FileContent {
+    pub fn open(path: &Path) -> io::Result<FileContent> {
         let file = File::open(path)?;
         if !is_compressed(path) {
-            return Ok(Content::Plain(file));
+            return Ok(FileContent::Plain(file));
         }
         let file = MultiGzDecoder::new(file);
-        Ok(Content::Compressed(Box::new(Compressed { file, rest: Vec::new(), offset: 0 })))
+        Ok(FileContent::Compressed(Box::new(Compressed { file, rest: Vec::new(), offset: 0 })))
     }
 
     /// Reads until the buffer is full or the file ends.
     /// In a compressed file, `offset` must not be smaller than in the previous call.
     pub fn fill(&mut self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         match self {
-            Content::Plain(file) => fill(file, buffer, offset),
-            Content::Compressed(file) => Ok(file.fill(buffer, offset)),
+            FileContent::Plain(file) => fill(file, buffer, offset),
+            FileContent::Compressed(file) => Ok(file.fill(buffer, offset)),
         }
     }
 
     /// Returns `None` for a compressed file, because its size does not show how much it contains.
     pub fn metadata(&self) -> io::Result<Option<Metadata>> {
         match self {
-            Content::Plain(file) => file.metadata().map(Some),
-            Content::Compressed(_) => Ok(None),
+            FileContent::Plain(file) => file.metadata().map(Some),
+            FileContent::Compressed(_) => Ok(None),
         }
     }
 

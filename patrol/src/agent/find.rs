@@ -1,6 +1,6 @@
 //! Finds the logs of a node.
 
-use crate::{engine::Framing, rule::Source};
+use crate::{engine::Framing, rule::LogSource};
 use std::{
     fs::{self, DirEntry},
     io,
@@ -15,7 +15,7 @@ pub struct DiscoveredLog {
     /// The newest file of the log.
     pub path: PathBuf,
     pub framing: Framing,
-    pub source: Source,
+    pub source: LogSource,
 }
 
 /// Returns the logs of all containers in a folder such as `/var/log/pods`.
@@ -66,7 +66,7 @@ fn newest(container: &Path) -> io::Result<Option<PathBuf>> {
 }
 
 /// Guesses workload and release from the name of a pod, such as `checkout-7d4b9c8f5d-x2x7k`.
-pub fn workload_of(pod: &str) -> Source {
+pub fn workload_of(pod: &str) -> LogSource {
     let is_random = |text: &str| text.bytes().all(|byte| b"bcdfghjklmnpqrstvwxz2456789".contains(&byte));
     let parts = pod.rsplit_once('-').map(|(rest, last)| (rest, last, rest.rsplit_once('-')));
     let (workload, release) = match parts {
@@ -79,7 +79,7 @@ pub fn workload_of(pod: &str) -> Source {
         Some((name, last, _)) if last.bytes().all(|byte| byte.is_ascii_digit()) => (name, None),
         _ => (pod, None),
     };
-    let mut source = Source::from([("workload".to_string(), workload.to_string())]);
+    let mut source = LogSource::from([("workload".to_string(), workload.to_string())]);
     source.extend(release.map(|release| ("release".to_string(), release.to_string())));
     source
 }
@@ -95,7 +95,7 @@ pub fn files(pattern: &str) -> Result<Vec<DiscoveredLog>, String> {
         if rotated.is_some_and(|rest| rest.starts_with(['.', '-'])) {
             continue;
         }
-        let source = Source::from([("file".to_string(), name.clone())]);
+        let source = LogSource::from([("file".to_string(), name.clone())]);
         found.push(DiscoveredLog { name, path, framing: Framing::Lines, source });
     }
     Ok(found)

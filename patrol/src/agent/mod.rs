@@ -17,10 +17,10 @@ mod spool;
 mod tail;
 
 pub use find::workload_of;
-pub use options::{Options, Rules};
+pub use options::{AgentOptions, RuleOrigin};
 pub use petrel::Address;
 
-use pods::Api;
+use pods::ApiServer;
 use reader::Reader;
 use shared::Shared;
 use spool::Spool;
@@ -33,24 +33,24 @@ use std::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Runs until SIGTERM or SIGINT. If only standard input is followed, also ends with it.
-pub fn run(options: Options) -> Result<(), String> {
+/// Runs until SIGTERM or SIGINT. If standard input is the only source, also stops at its end.
+pub fn run(options: AgentOptions) -> Result<(), String> {
     let failed = |error: io::Error| format!("{}: {error}", options.state.display());
     std::fs::create_dir_all(&options.state).map_err(failed)?;
     let spool = Spool::open(&options.state).map_err(failed)?;
     let shared = Arc::new(Shared::default());
     let api = match &options.containers {
-        Some(_) => Api::of_this_cluster(&options.node).transpose()?,
+        Some(_) => ApiServer::of_this_cluster(&options.node).transpose()?,
         None => None,
     };
-    let petrel = options.petrel.clone().map(|address| (address, matches!(options.rules, Rules::Petrel)));
+    let petrel = options.petrel.clone().map(|address| (address, matches!(options.rules, RuleOrigin::Petrel)));
     let reader = Reader::open(options, spool.clone(), shared.clone(), api.is_some())?;
     let network = start_network(shared.clone(), move |shared| talk(petrel, api, &spool, shared));
     let network = network.map_err(|error| error.to_string())?;
     reader.run();
     shared.finished.store(true, Ordering::Relaxed);
     shared.reported.notify_one();
-    network.join().unwrap_or_else(|_| Err("the network thread ended".into()))
+    network.join().unwrap_or_else(|_| Err("the network thread panicked".into()))
 }
 
 /// Starts the thread for the network.
@@ -71,7 +71,7 @@ fn start_network(
 /// Returns when the last report was sent, or at the first failure after the reader has finished.
 fn talk(
     petrel: Option<(Address, bool)>,
-    api: Option<Api>,
+    api: Option<ApiServer>,
     spool: &Spool,
     shared: &Shared,
 ) -> Result<(), String> {

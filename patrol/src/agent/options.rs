@@ -4,14 +4,14 @@ use super::petrel::Address;
 use crate::report::RuleSet;
 use std::path::PathBuf;
 
-pub enum Rules {
+pub enum RuleOrigin {
     /// The agent asks Petrel for rules, at the address for reports.
     Petrel,
     /// A function that returns rules if they have changed. The function reports its own errors.
     Own(Box<dyn FnMut() -> Option<RuleSet> + Send>),
 }
 
-pub struct Options {
+pub struct AgentOptions {
     /// The name of the node on which the agent runs.
     pub node: String,
     /// The folder for reading positions and unsent reports.
@@ -24,7 +24,7 @@ pub struct Options {
     pub input: bool,
     /// Where to send reports. `None` prints findings to standard output.
     pub petrel: Option<Address>,
-    pub rules: Rules,
+    pub rules: RuleOrigin,
     /// Masks secrets in everything that leaves the node.
     pub hide: fn(&str) -> String,
 }

@@ -2,9 +2,9 @@
 
 use super::positions::Position;
 use crate::{
-    engine::{AfterInput, Engine, Framing, Input, LONGEST, Log, Memory},
+    engine::{AfterInput, Engine, Framing, LONGEST, Log, Memory, ReadChunk},
     report::Finding,
-    rule::Source,
+    rule::LogSource,
 };
 use jiff::Timestamp;
 use serde::Deserialize;
@@ -141,7 +141,7 @@ impl Pipe {
                     let text = if entry.message.is_array() { with_text(line) } else { None };
                     let (bytes, framing) = (text.as_deref().unwrap_or(line), Framing::Lines);
                     let (offset, next) = (entry.time.parse().unwrap_or(0), AfterInput::End);
-                    engine.read(log, Input { bytes, framing, file: 0, offset, next, now }, out);
+                    engine.read(log, ReadChunk { bytes, framing, file: 0, offset, next, now }, out);
                     *cursor = entry.cursor;
                 }
                 // The rest of a skipped entry is not valid JSON, so it is skipped as well.
@@ -156,7 +156,7 @@ impl Pipe {
                 let (framing, offset) = (Framing::of(&self.rest), self.offset);
                 engine.read(
                     log,
-                    Input { bytes: &self.rest, framing, file: self.file, offset, next, now },
+                    ReadChunk { bytes: &self.rest, framing, file: self.file, offset, next, now },
                     out,
                 )
             }
@@ -214,7 +214,7 @@ fn with_text(line: &[u8]) -> Option<Vec<u8>> {
 
 /// Creates the log of a systemd unit.
 fn unit_log(node: &str, unit: &str) -> Log {
-    let source = Source::from([("node".into(), node.into()), ("unit".into(), unit.into())]);
+    let source = LogSource::from([("node".into(), node.into()), ("unit".into(), unit.into())]);
     Log::new(format!("{JOURNAL}/{unit}"), source, Default::default(), Timestamp::MIN)
 }
 

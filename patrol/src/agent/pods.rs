@@ -4,7 +4,7 @@ use super::{
     petrel::describe,
     shared::{Pods, Shared},
 };
-use crate::rule::Source;
+use crate::rule::LogSource;
 use reqwest::{Certificate, Client};
 use serde::Deserialize;
 use std::{collections::BTreeMap, fs, path::Path, time::Duration};
@@ -24,14 +24,14 @@ const PAGE: &str = "50";
 const RELEASE: [&str; 2] = ["pod-template-hash", "controller-revision-hash"];
 
 /// The API server of the cluster in which the agent runs.
-pub struct Api {
+pub struct ApiServer {
     http: Client,
     url: String,
     node: String,
 }
 
 #[derive(Deserialize)]
-struct List {
+struct PodList {
     #[serde(default)]
     metadata: Meta,
     items: Vec<Pod>,
@@ -56,18 +56,18 @@ struct PodMeta {
     #[serde(default)]
     labels: BTreeMap<String, String>,
     #[serde(default)]
-    owner_references: Vec<Owner>,
+    owner_references: Vec<OwnerReference>,
 }
 
 #[derive(Deserialize)]
-struct Owner {
+struct OwnerReference {
     kind: String,
     name: String,
 }
 
-impl Api {
+impl ApiServer {
     /// Returns `None` if the agent does not run in a cluster.
-    pub fn of_this_cluster(node: &str) -> Option<Result<Api, String>> {
+    pub fn of_this_cluster(node: &str) -> Option<Result<ApiServer, String>> {
         let (host, port) =
             (std::env::var("KUBERNETES_SERVICE_HOST").ok()?, std::env::var("KUBERNETES_SERVICE_PORT").ok()?);
         let host = if host.contains(':') { format!("[{host}]") } else { host };
@@ -78,7 +78,8 @@ impl Api {
                 Client::builder().tls_certs_only(authority).no_proxy().timeout(Duration::from_secs(20));
             http.build().map_err(|error| describe(&error))
         };
-        let api = |http| Api { http, url: format!("https://{host}:{port}/api/v1/pods"), node: node.into() };
+        let api =
+            |http| ApiServer { http, url: format!("https://{host}:{port}/api/v1/pods"), node: node.into() };
         Some(client().map(api))
     }
 
@@ -101,7 +102,7 @@ impl Api {
             let answer = call.send().await.and_then(reqwest::Response::error_for_status);
             let body =
                 answer.map_err(|error| describe(&error))?.bytes().await.map_err(|error| describe(&error))?;
-            let list: List = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
+            let list: PodList = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
             pods.extend(list.items.into_iter().map(|pod| source(pod.metadata)));
             next = list.metadata.next;
             if next.is_empty() {
@@ -130,8 +131,8 @@ async fn keep_current(shared: &Shared, list: impl AsyncFn() -> Result<Pods, Stri
     }
 }
 
-fn source(pod: PodMeta) -> (String, Source) {
-    let mut source = Source::new();
+fn source(pod: PodMeta) -> (String, LogSource) {
+    let mut source = LogSource::new();
     let release = RELEASE.iter().find_map(|label| pod.labels.get(*label)).cloned();
     if let Some(owner) = pod.owner_references.into_iter().next() {
         // The name of a Deployment's ReplicaSet ends with the release.
@@ -172,7 +173,7 @@ mod tests {
 
     #[test]
     fn labels_workload_and_release_come_from_the_metadata_of_a_pod() {
-        let list: List = serde_json::from_str(
+        let list: PodList = serde_json::from_str(
             r#"{"metadata": {"resourceVersion": "7"}, "items": [{"metadata": {"name": "checkout-7d4b-x2x7k", "namespace": "shop",
                 "labels": {"app": "checkout", "pod-template-hash": "7d4b"},
                 "ownerReferences": [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "checkout-7d4b", "uid": "1"}]}}]}"#,

@@ -1,8 +1,8 @@
-//! Stores how far each log was read.
-//! Changes are appended to a file, which is replaced by a shorter one when it is too long.
+//! Stores how far each log was read. The agent appends changes to a file, and compacts the file
+//! when it grows too large.
 
 use super::file::Beginning;
-use crate::{engine::Memory, rule::Source};
+use crate::{engine::Memory, rule::LogSource};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -17,7 +17,7 @@ use std::{
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Position {
     pub log: String,
-    pub source: Source,
+    pub source: LogSource,
     /// The id of the file, see [`super::file::id`].
     pub file: u64,
     /// All bytes before this offset were read.
@@ -32,7 +32,7 @@ pub struct Position {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cursor: String,
     pub memory: Memory,
-    /// `memory` was left out, because it is the same as in the previous position of this log.
+    /// Whether `memory` is omitted because it equals that of the previous position of this log.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_same_memory: bool,
     /// The log has ended, so its position is no longer needed.

@@ -2,7 +2,7 @@
 
 use super::{
     find::{DiscoveredLog, containers, files},
-    options::{Options, Rules as From},
+    options::{AgentOptions, RuleOrigin as From},
     pipe::{JOURNAL, Pipe},
     positions::{Position, Positions},
     shared::{Pods, Shared},
@@ -12,7 +12,7 @@ use super::{
 use crate::{
     engine::{Engine, Framing, Log, Rules},
     report::{Finding, Patterns, Report, RuleSet},
-    rule::Source,
+    rule::LogSource,
 };
 use jiff::{SignedDuration, Timestamp};
 use std::{
@@ -51,11 +51,11 @@ const FINDINGS: usize = 500;
 const LOGS: usize = 10;
 
 pub struct Reader {
-    options: Options,
+    options: AgentOptions,
     shared: Arc<Shared>,
     spool: Spool,
     positions: Positions,
-    /// Stored positions of logs that were not found yet since the start.
+    /// Stored positions of logs that the agent has not found again since it started.
     known: HashMap<String, Position>,
     is_first_start: bool,
     tails: Vec<Tail>,
@@ -81,7 +81,7 @@ struct Worker {
 
 impl Reader {
     pub fn open(
-        options: Options,
+        options: AgentOptions,
         spool: Spool,
         shared: Arc<Shared>,
         has_api: bool,
@@ -101,7 +101,7 @@ impl Reader {
             pipes.push(pipe.map_err(|error| format!("start journalctl: {error}"))?);
         }
         if options.input {
-            let source = Source::from([("node".into(), options.node.clone())]);
+            let source = LogSource::from([("node".into(), options.node.clone())]);
             let log = Log::new("stdin", source, Default::default(), Timestamp::MIN);
             pipes.push(Pipe::input(log, now));
         }
@@ -140,7 +140,8 @@ impl Reader {
                 }
                 last_search = Some(Instant::now());
             }
-            // Do not read before there are rules, because these lines would never be checked.
+            // Do not read until rules are loaded, because lines read earlier would never be
+            // checked.
             is_busy = self.has_rules && self.read(is_busy);
             if last_patterns.elapsed() >= PATTERNS {
                 self.add_patterns(true);
@@ -169,7 +170,7 @@ impl Reader {
 
     /// Returns true if the agent follows only standard input, and standard input has ended.
     fn has_ended(&self) -> bool {
-        let Options { containers, files, journal, .. } = &self.options;
+        let AgentOptions { containers, files, journal, .. } = &self.options;
         let has_others = containers.is_some() || !files.is_empty() || *journal;
         !has_others && self.pipes.iter().all(|pipe| pipe.has_ended)
     }
@@ -253,7 +254,7 @@ impl Reader {
             let is_old = position.is_none() && self.is_first_start;
             let begin = match found.framing {
                 Framing::Lines if is_old => Begin::End,
-                // The log of a new container can already be rotated.
+                // Start at the oldest file, because a new container's log may already be rotated.
                 Framing::Container if !is_old => Begin::Oldest,
                 _ => Begin::Newest,
             };

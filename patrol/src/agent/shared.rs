@@ -1,6 +1,6 @@
 //! Data that the reading thread and the network thread share.
 
-use crate::{report::RuleSet, rule::Source};
+use crate::{report::RuleSet, rule::LogSource};
 use std::{
     collections::HashMap,
     sync::{Mutex, PoisonError, atomic::AtomicBool},
@@ -8,7 +8,7 @@ use std::{
 use tokio::sync::Notify;
 
 /// Workload, release and labels of pods, by `namespace/name`.
-pub type Pods = HashMap<String, Source>;
+pub type Pods = HashMap<String, LogSource>;
 
 #[derive(Default)]
 pub struct Shared {

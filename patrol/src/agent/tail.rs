@@ -1,12 +1,12 @@
 //! Follows one log through all its files. After a rotation, the old file is read to its end first.
 
 use super::{
-    file::{Beginning, Content, LogPart, id, parts},
+    file::{Beginning, FileContent, LogPart, id, parts},
     find::DiscoveredLog,
     positions::Position,
 };
 use crate::{
-    engine::{AfterInput, Engine, Framing, Input, LONGEST, Log, Rules},
+    engine::{AfterInput, Engine, Framing, LONGEST, Log, ReadChunk, Rules},
     report::Finding,
 };
 use jiff::Timestamp;
@@ -21,7 +21,7 @@ use std::{
 /// The size of the read buffer. All logs of a thread share one buffer.
 pub const BUFFER: usize = 4 * LONGEST;
 
-/// How long a program may write to its old file after a rotation.
+/// How long a program may keep writing to its old file after a rotation.
 const REOPEN: Duration = Duration::from_secs(60);
 
 /// Where to start reading a new log.
@@ -47,7 +47,7 @@ pub struct Tail {
     /// The beginning of the file that is being read.
     /// At offset 0 this is still the beginning of the previous file.
     beginning: Beginning,
-    open: Option<Content>,
+    open: Option<FileContent>,
     /// The id of the copy that is read instead, if the file was compressed or truncated.
     copy: Option<u64>,
     /// The size of the file at the last call of [`Tail::read`].
@@ -114,7 +114,8 @@ impl Tail {
             return Ok(false);
         }
         self.open(is_newest)?;
-        // Look for the next file before reading: once it is used, the current one is complete.
+        // Look for the next file before reading: if the program already writes to that file, the
+        // current file is complete.
         let following = if is_newest { None } else { self.following() };
         let Some(content) = &mut self.open else { return Ok(self.advance(following)) };
         self.has_failed = false;
@@ -129,14 +130,15 @@ impl Tail {
             return self.truncated().map(|()| true);
         }
         let end = self.offset + length as u64;
-        // The size of a compressed file is unknown. It ends where it does not fill the buffer.
+        // The size of a compressed file is unknown. A read that does not fill the buffer marks its
+        // end.
         let size = metadata.as_ref().map_or(end + u64::from(length == buffer.len()), Metadata::len);
         let next = match () {
             () if end < size || size != self.size => AfterInput::More,
             () if following.is_some() => AfterInput::End,
             () => AfterInput::Quiet,
         };
-        let input = Input {
+        let input = ReadChunk {
             bytes: &buffer[..length],
             framing: self.framing,
             file: self.file,
@@ -168,7 +170,7 @@ impl Tail {
         while let Some(content) = &mut self.open {
             let Ok(length) = content.fill(buffer, self.offset) else { break };
             let next = if length < buffer.len() { AfterInput::End } else { AfterInput::More };
-            let input = Input {
+            let input = ReadChunk {
                 bytes: &buffer[..length],
                 framing: self.framing,
                 file: self.file,
@@ -242,9 +244,9 @@ impl Tail {
         let parts = if is_newest { Vec::new() } else { parts(&self.path, self.framing)? };
         let same = parts.iter().find(|part| part.id == self.file).map(|part| &part.path);
         if let Some(path) = same.or(is_newest.then_some(&self.path)) {
-            self.open = Some(Content::open(path)?);
+            self.open = Some(FileContent::open(path)?);
         } else if let Some(at) = self.copy_in(&parts).filter(|_| self.offset > 0) {
-            self.open = Some(Content::open(&parts[at].path)?);
+            self.open = Some(FileContent::open(&parts[at].path)?);
             self.copy = Some(parts[at].id);
         } else {
             report_unread(&self.log.name, self.size, self.offset);
@@ -256,7 +258,7 @@ impl Tail {
     /// Finds a copy of the current file that logrotate or kubelet has made.
     fn copy_in(&self, parts: &[LogPart]) -> Option<usize> {
         let begins = |part: &LogPart| {
-            let content = Content::open(&part.path);
+            let content = FileContent::open(&part.path);
             content.is_ok_and(|mut content| content.begins_with(&self.beginning))
         };
         let is_copy =
@@ -269,7 +271,7 @@ impl Tail {
         let parts = parts(&self.path, self.framing)?;
         match self.copy_in(&parts) {
             Some(at) => {
-                self.open = Some(Content::open(&parts[at].path)?);
+                self.open = Some(FileContent::open(&parts[at].path)?);
                 self.copy = Some(parts[at].id);
             }
             None => {

@@ -19,11 +19,11 @@ const LARGEST: usize = 256 * 1024;
 #[derive(Debug)]
 pub struct Expression {
     pub text: String,
-    compiled: OnceLock<Option<Compiled>>,
+    compiled: OnceLock<Option<CompiledRegex>>,
 }
 
 #[derive(Debug)]
-enum Compiled {
+enum CompiledRegex {
     /// For expressions that require a literal text, and so are rarely tried.
     /// This engine is slow, but needs only 2 KB. All expressions share its cache.
     Rare(PikeVM),
@@ -48,14 +48,14 @@ impl Expression {
             compile(&self.text).inspect_err(report).ok()
         };
         let found = match self.compiled.get_or_init(compile).as_ref()? {
-            Compiled::Rare(engine) => {
+            CompiledRegex::Rare(engine) => {
                 let cache = cache.get_or_insert_with(|| engine.create_cache());
                 cache.reset(engine);
                 let mut found = engine.create_captures();
                 engine.captures(cache, text, &mut found);
                 found
             }
-            Compiled::Often(regex) => {
+            CompiledRegex::Often(regex) => {
                 let mut found = regex.create_captures();
                 regex.captures(text, &mut found);
                 found
@@ -65,16 +65,16 @@ impl Expression {
     }
 }
 
-fn compile(pattern: &str) -> Result<Compiled, String> {
+fn compile(pattern: &str) -> Result<CompiledRegex, String> {
     if literal::required(pattern).is_none() {
-        return regex(pattern).map(Compiled::Often);
+        return regex(pattern).map(CompiledRegex::Often);
     }
     let config = thompson::Config::new().utf8(false).nfa_size_limit(Some(LARGEST));
     let engine = build(pattern, |syntax| {
         let engine = PikeVM::builder().syntax(syntax).thompson(config.clone()).build(pattern);
         engine.map_err(|error| reason(&error))
     });
-    engine.map(Compiled::Rare)
+    engine.map(CompiledRegex::Rare)
 }
 
 fn regex(pattern: &str) -> Result<Regex, String> {

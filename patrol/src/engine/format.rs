@@ -28,7 +28,7 @@ pub enum Level {
     Other,
 }
 
-/// Names of JSON fields that can contain the message, the best first.
+/// Names of JSON fields that can contain the message, in order of preference.
 const MESSAGES: [&[u8]; 6] = [b"msg", b"message", b"MESSAGE", b"log", b"event", b"error"];
 /// Names of fields that can contain the time.
 const TIMES: [&str; 5] = ["time", "ts", "timestamp", "@timestamp", "__REALTIME_TIMESTAMP"];

@@ -3,7 +3,7 @@
 
 use regex_syntax::hir::{Class, Hir, HirKind};
 
-/// Minimum length of a literal text. Most records contain shorter ones.
+/// Minimum length of a literal text. Shorter texts occur in most records, so they filter nothing.
 const SHORTEST: usize = 3;
 /// Maximum length of a literal text. Longer ones need more memory, but are hardly rarer.
 const LONGEST: usize = 12;
@@ -60,7 +60,7 @@ fn letter(class: &Class) -> Option<u8> {
     let letters: Vec<u8> = match class {
         Class::Unicode(class) => {
             let ranges = class.ranges();
-            // Classes of `s` and `k` contain a third letter outside of ASCII.
+            // Case-insensitive `s` and `k` also match a third letter outside of ASCII.
             let ascii = ranges.iter().filter(|range| range.start().is_ascii());
             let single = ascii.map(|range| (range.start() == range.end()).then_some(range.start() as u8));
             let others = ranges.iter().filter(|range| !range.start().is_ascii()).count();

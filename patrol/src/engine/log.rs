@@ -5,12 +5,12 @@ use super::{
     mask::personal,
     memory::{ActiveFinding, Memory, Missing, key},
     record::Record,
-    rules::{Compiled, Rules, Set, signed},
+    rules::{CompiledRule, Rules, Set, signed},
 };
 use crate::{
     patterns::{Groups, PatternMatch},
     report::{Finding, NEW_ERROR, NEW_WARNING, Pattern},
-    rule::{Rule, Source, When},
+    rule::{LogSource, Rule, When},
 };
 use jiff::{SignedDuration, Timestamp};
 use regex_automata::{PatternID, nfa::thompson::pikevm::Cache, util::captures::Captures};
@@ -36,7 +36,7 @@ const SOON: SignedDuration = SignedDuration::from_mins(10);
 pub struct Log {
     /// The name of the log. It is unique on its node.
     pub name: String,
-    pub source: Source,
+    pub source: LogSource,
     pub memory: Memory,
     /// The engine learns patterns of older records, but does not report them.
     pub since: Timestamp,
@@ -49,11 +49,11 @@ pub struct Log {
     seen: Vec<PatternCount>,
     /// The last counted records, each with the key of its count.
     samples: VecDeque<(String, String)>,
-    /// The warning about too many counts was logged already.
+    /// Whether the warning about too many counts has been logged.
     has_forgotten: bool,
 }
 
-/// A message pattern since the last call of [`Log::patterns`].
+/// Statistics of a message pattern since the last call of [`Log::patterns`].
 struct PatternCount {
     count: u64,
     first: Timestamp,
@@ -67,7 +67,7 @@ struct PatternCount {
 }
 
 /// Data that all records of one call share.
-pub(super) struct Context<'a> {
+pub(super) struct RecordContext<'a> {
     pub hide: fn(&str) -> String,
     /// The id of the file.
     pub file: u64,
@@ -78,7 +78,8 @@ pub(super) struct Context<'a> {
     pub matches: &'a mut Vec<u64>,
 }
 
-/// Masks secrets and personal data, then cuts the text. A secret that is cut is not recognised.
+/// Masks secrets and personal data, then truncates the text. Masking comes first, because it would
+/// not recognise a truncated secret.
 fn mask(hide: fn(&str) -> String, text: &[u8], longest: usize) -> String {
     let mut end = text.len().min(2 * longest);
     // Drop the last word, because it may already be cut.
@@ -92,7 +93,7 @@ fn mask(hide: fn(&str) -> String, text: &[u8], longest: usize) -> String {
 }
 
 impl Log {
-    pub fn new(name: impl Into<String>, source: Source, memory: Memory, since: Timestamp) -> Log {
+    pub fn new(name: impl Into<String>, source: LogSource, memory: Memory, since: Timestamp) -> Log {
         Log {
             name: name.into(),
             source,
@@ -118,7 +119,12 @@ impl Log {
         Arc::ptr_eq(&self.rules, rules)
     }
 
-    pub(super) fn judge(&mut self, record: Record<'_>, candidates: &mut Set, context: &mut Context<'_>) {
+    pub(super) fn judge(
+        &mut self,
+        record: Record<'_>,
+        candidates: &mut Set,
+        context: &mut RecordContext<'_>,
+    ) {
         let text = record.format.text(record.text);
         self.learn(record, &text, context);
         if self.reads.is_empty() {
@@ -150,12 +156,12 @@ impl Log {
     /// Counts a record for a rule if the rule matches.
     fn apply(
         &mut self,
-        rule: &Compiled,
+        rule: &CompiledRule,
         record: &Record<'_>,
         text: &[u8],
         written: Timestamp,
         number: usize,
-        context: &mut Context<'_>,
+        context: &mut RecordContext<'_>,
     ) {
         let mut groups = None;
         if let Some(pattern) = &rule.pattern {
@@ -205,7 +211,7 @@ impl Log {
         id: &str,
         text: &[u8],
         written: Timestamp,
-        context: &mut Context<'_>,
+        context: &mut RecordContext<'_>,
     ) {
         let key = key(&rule.name, &per);
         if self.memory.make_room(&key, need) && !std::mem::replace(&mut self.has_forgotten, true) {
@@ -238,7 +244,7 @@ impl Log {
         let (own, others): (VecDeque<_>, VecDeque<_>) =
             std::mem::take(&mut self.samples).into_iter().partition(|(of, _)| *of == key);
         self.samples = others;
-        // A finding shows only records within the time of the rule.
+        // A finding shows only records within the rule's time window.
         let lines = own.iter().skip(own.len().saturating_sub(need));
         let open = ActiveFinding { id: format!("{id}:{key}"), since: written, last: written };
         let summary = match need {
@@ -267,9 +273,9 @@ impl Log {
         rule: &Rule,
         lasting: SignedDuration,
         written: Timestamp,
-        context: &mut Context<'_>,
+        context: &mut RecordContext<'_>,
     ) {
-        // If the log was read late, the record may have been missing for too long before this one.
+        // Check the gap before this record too, because the log may have been read late.
         self.miss(rule, lasting, written, context.out);
         let Some(missing) = self.memory.missing.get_mut(&rule.name) else { return };
         missing.last = missing.last.max(written);
@@ -325,7 +331,7 @@ impl Log {
     }
 
     /// Finds the message pattern of a record. Reports new errors and new warnings.
-    fn learn(&mut self, record: Record<'_>, text: &[u8], context: &mut Context<'_>) {
+    fn learn(&mut self, record: Record<'_>, text: &[u8], context: &mut RecordContext<'_>) {
         let message = record.format.message(record.text, text);
         if message.trim_ascii().is_empty() {
             return;
@@ -359,7 +365,7 @@ impl Log {
     }
 
     /// Reports a new error at once, and a new warning when it repeats.
-    fn count_new(&mut self, at: usize, record: Record<'_>, context: &mut Context<'_>) {
+    fn count_new(&mut self, at: usize, record: Record<'_>, context: &mut RecordContext<'_>) {
         let seen = &mut self.seen[at];
         let (name, severity, need, within) = match seen.level {
             Level::Warning => (NEW_WARNING, 2, REPEATED, SOON),

@@ -3,7 +3,7 @@
 
 use crate::{
     report::Finding,
-    rule::{Rule, Source},
+    rule::{LogSource, Rule},
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -12,9 +12,10 @@ use std::collections::{BTreeMap, VecDeque};
 /// Maximum number of counts of one log.
 /// Otherwise a field such as a request id would fill the memory.
 const MOST: usize = 500;
-/// Maximum number of times in all counts of one log.
+/// Maximum number of timestamps in all counts of one log.
 const TIMES: usize = 10_000;
-/// A finding ends if no record matches for this time, and for the time of its rule.
+/// A finding ends after no record has matched for this long, or for the rule's time window if that
+/// is longer.
 const QUIET: SignedDuration = SignedDuration::from_mins(2);
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -28,7 +29,7 @@ pub struct Memory {
     pub(super) marks: BTreeMap<String, Timestamp>,
     /// Reading stopped in a line that is too long. The rest of this line is skipped.
     pub(crate) in_line: bool,
-    /// For stdout and stderr, which a container runtime writes to the same file.
+    /// The lines already processed in stdout and in stderr, which share one container log file.
     pub(crate) ahead: [Ahead; 2],
 }
 
@@ -36,7 +37,7 @@ pub struct Memory {
 /// record that began earlier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Ahead {
-    /// Lines of this stream in the next bytes.
+    /// The number of following bytes in which the lines of this stream were already processed.
     pub bytes: usize,
     /// The record is too long. The other parts of its last line are skipped.
     pub in_line: bool,
@@ -73,8 +74,8 @@ pub(crate) struct Missing {
 }
 
 impl Memory {
-    /// Makes room for another time in the count `key`, which needs at most `need` times.
-    /// Returns true if this removed other counts, those that were silent for longest.
+    /// Makes room for another timestamp in the count `key`, which keeps at most `need` timestamps.
+    /// Returns true if this evicted other counts. The least recently matched counts go first.
     pub(super) fn make_room(&mut self, key: &str, need: usize) -> bool {
         let length = self.counts.get(key).map_or(0, |count| count.times.len());
         // The check reads all counts, so do it only when the length is a power of two.
@@ -89,7 +90,7 @@ impl Memory {
                 return has_forgotten;
             }
             let others = self.counts.iter().filter(|(other, _)| other.as_str() != key);
-            // A count with an active finding keeps its last time.
+            // A count with an active finding keeps its newest timestamp.
             let others =
                 others.filter(|(_, count)| count.open.is_none() || (!is_full && count.times.len() > 1));
             let oldest = others.min_by_key(|(_, count)| (count.open.is_some(), count.times.back().copied()));
@@ -126,7 +127,7 @@ impl Memory {
     }
 
     /// Ends findings without recent records, and removes old counts.
-    pub fn settle(&mut self, source: &Source, now: Timestamp, out: &mut Vec<Finding>) {
+    pub fn settle(&mut self, source: &LogSource, now: Timestamp, out: &mut Vec<Finding>) {
         for count in self.counts.values_mut() {
             out.extend(count.settle(source, now));
         }
@@ -137,7 +138,7 @@ impl Memory {
     }
 
     /// Ends all findings, because the log has ended.
-    pub fn end(&mut self, source: &Source, now: Timestamp, out: &mut Vec<Finding>) {
+    pub fn end(&mut self, source: &LogSource, now: Timestamp, out: &mut Vec<Finding>) {
         for count in std::mem::take(&mut self.counts).values_mut() {
             out.extend(count.end(source, now));
         }
@@ -154,7 +155,7 @@ pub(super) fn key(rule: &str, per: &BTreeMap<String, String>) -> String {
 
 impl ActiveFinding {
     /// Returns the finding as it was reported, but without details.
-    pub fn finding(&self, rule: &str, severity: u8, source: &Source) -> Finding {
+    pub fn finding(&self, rule: &str, severity: u8, source: &LogSource) -> Finding {
         Finding {
             id: self.id.clone(),
             rule: rule.into(),
@@ -169,7 +170,7 @@ impl ActiveFinding {
         }
     }
 
-    pub fn end(self, rule: &str, severity: u8, source: &Source, at: Timestamp) -> Finding {
+    pub fn end(self, rule: &str, severity: u8, source: &LogSource, at: Timestamp) -> Finding {
         let id = format!("{}/end", self.id);
         Finding { id, ended: Some(at.max(self.since)), ..self.finding(rule, severity, source) }
     }
@@ -180,7 +181,7 @@ impl Count {
     pub fn add(&mut self, written: Timestamp, need: usize, within: SignedDuration) -> bool {
         let written = written.as_millisecond();
         let is_old = |first: &i64| i128::from(written - first) > within.as_millis();
-        // Remove more than one time if a changed rule needs fewer records.
+        // Remove several timestamps if the rule has changed and now needs fewer records.
         while self.times.len() >= need.max(1) || self.times.front().is_some_and(is_old) {
             self.times.pop_front();
         }
@@ -196,7 +197,7 @@ impl Count {
     }
 
     /// Ends the finding if no record matched for some time.
-    pub fn settle(&mut self, source: &Source, now: Timestamp) -> Option<Finding> {
+    pub fn settle(&mut self, source: &LogSource, now: Timestamp) -> Option<Finding> {
         let open = self.open.as_mut()?;
         // If the node's clock was set back, the last record seems to come from the future.
         open.last = open.last.min(now);
@@ -204,7 +205,7 @@ impl Count {
         if now.duration_since(last) > quiet { self.end(source, last + quiet) } else { None }
     }
 
-    fn end(&mut self, source: &Source, at: Timestamp) -> Option<Finding> {
+    fn end(&mut self, source: &LogSource, at: Timestamp) -> Option<Finding> {
         let ended = self.open.take()?.end(&self.rule, self.severity, source, at);
         Some(Finding { per: self.per.clone(), ..ended })
     }

@@ -19,6 +19,6 @@ mod value;
 
 pub use log::Log;
 pub use memory::Memory;
-pub use read::{AfterInput, Engine, Input, LONGEST};
+pub use read::{AfterInput, Engine, LONGEST, ReadChunk};
 pub use record::Framing;
 pub use rules::Rules;

@@ -2,8 +2,8 @@
 
 use super::{
     format::Format,
-    log::{Context, Log},
-    record::{Framing, Line, Record, continues},
+    log::{Log, RecordContext},
+    record::{Framing, LogLine, Record, continues},
     rules::{Rules, Set},
 };
 use crate::report::Finding;
@@ -28,7 +28,7 @@ pub struct Engine {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Input<'a> {
+pub struct ReadChunk<'a> {
     pub bytes: &'a [u8],
     pub framing: Framing,
     /// The id of the file.
@@ -39,7 +39,7 @@ pub struct Input<'a> {
     pub now: Timestamp,
 }
 
-/// What follows after the bytes of an [`Input`].
+/// What follows after the bytes of an [`ReadChunk`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterInput {
     /// More bytes follow soon, so the last record may continue.
@@ -51,14 +51,14 @@ pub enum AfterInput {
 }
 
 /// A record that may continue on the next line.
-struct Pending<'a> {
-    first: Line<'a>,
+struct UnfinishedRecord<'a> {
+    first: LogLine<'a>,
     format: Format,
     start: usize,
     /// The text of the record is in `joined`.
     is_joined: bool,
     is_cut: bool,
-    /// Where its last part ends, if a line was split.
+    /// The end of the record's last part, if the container runtime split a line.
     end: usize,
 }
 
@@ -83,7 +83,7 @@ impl Engine {
     /// Reads records, and adds findings to `out`. Returns the number of processed bytes.
     /// The caller must pass the other bytes again, followed by new ones.
     /// If the input is longer than twice [`LONGEST`], the engine always processes a part of it.
-    pub fn read(&mut self, log: &mut Log, input: Input<'_>, out: &mut Vec<Finding>) -> usize {
+    pub fn read(&mut self, log: &mut Log, input: ReadChunk<'_>, out: &mut Vec<Finding>) -> usize {
         if !log.has(&self.rules) {
             log.load(&self.rules);
         }
@@ -95,7 +95,7 @@ impl Engine {
             log.memory.in_line = end.is_none() && input.next != AfterInput::End;
             at = end.map_or(bytes.len(), |end| end + 1);
         }
-        let mut context = Context {
+        let mut context = RecordContext {
             hide: self.hide,
             file: input.file,
             now: input.now,
@@ -104,7 +104,7 @@ impl Engine {
             matches: &mut self.matches,
         };
         let (candidates, joined) = (&mut self.candidates, &mut self.joined);
-        let mut judge = |log: &mut Log, pending: Pending<'_>, joined: &[u8]| {
+        let mut judge = |log: &mut Log, pending: UnfinishedRecord<'_>, joined: &[u8]| {
             let ahead = &mut log.memory.ahead[usize::from(pending.first.is_error)];
             ahead.bytes = ahead.bytes.max(pending.end);
             let text = if pending.is_joined { joined } else { pending.first.text };
@@ -112,7 +112,7 @@ impl Engine {
             let record = Record { text, format: pending.format, time: pending.first.time, offset };
             log.judge(record, candidates, &mut context);
         };
-        let mut pending: Option<Pending<'_>> = None;
+        let mut pending: Option<UnfinishedRecord<'_>> = None;
         while at < bytes.len() {
             let (end, next) = match memchr(b'\n', &bytes[at..]) {
                 Some(length) => (at + length, at + length + 1),
@@ -126,7 +126,8 @@ impl Engine {
             let line = input.framing.line(&bytes[at..end]);
             let start = std::mem::replace(&mut at, next);
             let stream = usize::from(line.is_error);
-            let is_joined = |open: &Pending<'_>| open.first.is_error == line.is_error && start < open.end;
+            let is_joined =
+                |open: &UnfinishedRecord<'_>| open.first.is_error == line.is_error && start < open.end;
             if start < log.memory.ahead[stream].bytes || pending.as_ref().is_some_and(is_joined) {
                 continue;
             }
@@ -145,8 +146,9 @@ impl Engine {
                 if let Some(done) = pending.take() {
                     judge(log, done, &joined[..]);
                 }
-                let first = Line { text: &line.text[..line.text.len().min(LONGEST)], ..line };
-                let new = Pending { first, format, start, is_joined: false, is_cut: line.is_cut, end: 0 };
+                let first = LogLine { text: &line.text[..line.text.len().min(LONGEST)], ..line };
+                let new =
+                    UnfinishedRecord { first, format, start, is_joined: false, is_cut: line.is_cut, end: 0 };
                 if format.is_one_line() && !line.is_cut {
                     judge(log, new, &[]);
                 } else {
@@ -188,8 +190,8 @@ impl Engine {
 }
 
 /// Returns the next part of a line that the container runtime has split, and the end of this part.
-/// Lines of the other stream can stand before it.
-fn next_part(input: Input<'_>, mut at: usize, is_error: bool) -> Option<(Line<'_>, usize)> {
+/// Lines of the other stream (stdout or stderr) can come between the parts.
+fn next_part(input: ReadChunk<'_>, mut at: usize, is_error: bool) -> Option<(LogLine<'_>, usize)> {
     while let Some(length) = memchr(b'\n', &input.bytes[at..]) {
         let line = input.framing.line(&input.bytes[at..at + length]);
         at += length + 1;
@@ -201,7 +203,7 @@ fn next_part(input: Input<'_>, mut at: usize, is_error: bool) -> Option<(Line<'_
 }
 
 /// Appends a line to a record.
-fn join(record: &mut Pending<'_>, joined: &mut Vec<u8>, line: Line<'_>) {
+fn join(record: &mut UnfinishedRecord<'_>, joined: &mut Vec<u8>, line: LogLine<'_>) {
     if !record.is_joined {
         joined.clear();
         joined.extend_from_slice(record.first.text);

@@ -15,7 +15,7 @@ pub enum Framing {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Line<'a> {
+pub struct LogLine<'a> {
     pub text: &'a [u8],
     /// When the container runtime received the line.
     pub time: Option<&'a [u8]>,
@@ -34,23 +34,23 @@ impl Framing {
         }
     }
 
-    pub fn line(self, raw: &[u8]) -> Line<'_> {
+    pub fn line(self, raw: &[u8]) -> LogLine<'_> {
         let raw = raw.strip_suffix(b"\r").unwrap_or(raw);
         let framed = match self {
             Framing::Lines => None,
             Framing::Container => framed(raw),
         };
-        framed.unwrap_or(Line { text: raw, time: None, is_cut: false, is_error: false })
+        framed.unwrap_or(LogLine { text: raw, time: None, is_cut: false, is_error: false })
     }
 }
 
-fn framed(raw: &[u8]) -> Option<Line<'_>> {
+fn framed(raw: &[u8]) -> Option<LogLine<'_>> {
     let (time, rest) = raw.split_at_checked(memchr(b' ', raw)?)?;
     let is_error = rest.starts_with(b" stderr ");
     let rest = rest.strip_prefix(b" stdout ").or(rest.strip_prefix(b" stderr "))?;
     let (tag, text) = rest.split_at_checked(memchr(b' ', rest).unwrap_or(rest.len()))?;
     let is_cut = tag.starts_with(b"P");
-    (is_cut || tag.starts_with(b"F")).then(|| Line {
+    (is_cut || tag.starts_with(b"F")).then(|| LogLine {
         text: text.strip_prefix(b" ").unwrap_or(text),
         time: Some(time),
         is_cut,

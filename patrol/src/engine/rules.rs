@@ -1,14 +1,14 @@
 //! Compiles rules, and finds the rules that a record may match.
 
 use super::{expression::Expression, literal, value::Compare};
-use crate::rule::{Filter, Rule, Source};
+use crate::rule::{Filter, LogSource, Rule};
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
 use jiff::SignedDuration;
 
 /// Compiled rules, which all logs share.
 #[derive(Debug, Default)]
 pub struct Rules {
-    pub(super) all: Vec<Compiled>,
+    pub(super) all: Vec<CompiledRule>,
     /// The expressions of `after`, without duplicates. They are called marks.
     pub(super) marks: Vec<Expression>,
     /// Finds rules and marks by a text of their expression. Marks are numbered after the last rule.
@@ -20,12 +20,13 @@ pub struct Rules {
 }
 
 #[derive(Debug)]
-pub struct Compiled {
+pub struct CompiledRule {
     pub rule: Rule,
-    logs: Option<Selector>,
+    logs: Option<RecordFilter>,
     pub pattern: Option<Expression>,
     pub tests: Vec<Compare>,
-    /// Numbers of marks, and how long ago they may have matched.
+    /// The conditions of `after`: the index of each expression, and the maximum age of its last
+    /// match.
     pub after: Vec<(usize, SignedDuration)>,
 }
 
@@ -84,8 +85,8 @@ impl Rules {
                 }
                 after.push((mark, signed(earlier.within)));
             }
-            compiled.all.push(Compiled {
-                logs: rule.logs.as_ref().map(Selector::compile).transpose()?,
+            compiled.all.push(CompiledRule {
+                logs: rule.logs.as_ref().map(RecordFilter::compile).transpose()?,
                 pattern: rule.pattern.as_deref().map(Expression::new).transpose()?,
                 tests: rule.tests.iter().map(Compare::compile).collect::<Result<_, _>>()?,
                 after,
@@ -112,7 +113,7 @@ impl Rules {
     }
 
     /// Returns the rules that apply to a log, and their marks.
-    pub(super) fn of(&self, source: &Source) -> Set {
+    pub(super) fn of(&self, source: &LogSource) -> Set {
         let mut set = Set::default();
         for (number, rule) in self.all.iter().enumerate() {
             if rule.logs.as_ref().is_none_or(|logs| logs.holds(source)) {
@@ -166,30 +167,30 @@ impl Finder {
 }
 
 #[derive(Debug)]
-enum Selector {
-    All(Vec<Selector>),
-    Any(Vec<Selector>),
-    Not(Box<Selector>),
+enum RecordFilter {
+    All(Vec<RecordFilter>),
+    Any(Vec<RecordFilter>),
+    Not(Box<RecordFilter>),
     Is(Compare),
 }
 
-impl Selector {
-    fn compile(filter: &Filter) -> Result<Selector, String> {
-        let all = |parts: &[Filter]| parts.iter().map(Selector::compile).collect::<Result<Vec<_>, _>>();
+impl RecordFilter {
+    fn compile(filter: &Filter) -> Result<RecordFilter, String> {
+        let all = |parts: &[Filter]| parts.iter().map(RecordFilter::compile).collect::<Result<Vec<_>, _>>();
         Ok(match filter {
-            Filter::All(parts) => Selector::All(all(parts)?),
-            Filter::Any(parts) => Selector::Any(all(parts)?),
-            Filter::Not(inner) => Selector::Not(Box::new(Selector::compile(inner)?)),
-            Filter::Is(test) => Selector::Is(Compare::compile(test)?),
+            Filter::All(parts) => RecordFilter::All(all(parts)?),
+            Filter::Any(parts) => RecordFilter::Any(all(parts)?),
+            Filter::Not(inner) => RecordFilter::Not(Box::new(RecordFilter::compile(inner)?)),
+            Filter::Is(test) => RecordFilter::Is(Compare::compile(test)?),
         })
     }
 
-    fn holds(&self, source: &Source) -> bool {
+    fn holds(&self, source: &LogSource) -> bool {
         match self {
-            Selector::All(parts) => parts.iter().all(|part| part.holds(source)),
-            Selector::Any(parts) => parts.iter().any(|part| part.holds(source)),
-            Selector::Not(inner) => !inner.holds(source),
-            Selector::Is(test) => test.holds(source.get(&test.field).map_or(b"", |text| text.as_bytes())),
+            RecordFilter::All(parts) => parts.iter().all(|part| part.holds(source)),
+            RecordFilter::Any(parts) => parts.iter().any(|part| part.holds(source)),
+            RecordFilter::Not(inner) => !inner.holds(source),
+            RecordFilter::Is(test) => test.holds(source.get(&test.field).map_or(b"", |text| text.as_bytes())),
         }
     }
 }
@@ -197,10 +198,10 @@ impl Selector {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rule::{Operator, Test, Value, When};
+    use crate::rule::{FieldTest, Operator, Value, When};
 
-    fn test(field: &str, value: &str) -> Test {
-        Test { field: field.into(), operator: Operator::Equal, value: Value::Text(value.into()) }
+    fn test(field: &str, value: &str) -> FieldTest {
+        FieldTest { field: field.into(), operator: Operator::Equal, value: Value::Text(value.into()) }
     }
 
     fn rule(name: &str, pattern: Option<&str>) -> Rule {
@@ -246,10 +247,10 @@ mod tests {
             Filter::All(vec![is("namespace", "shop"), Filter::Not(Box::new(is("labels.app", "cart")))]);
         let rules = Rules::compile(&[Rule { logs: Some(shop), ..rule("a", Some("x")) }]).unwrap();
         let source = |app: &str| {
-            Source::from([("namespace".into(), "shop".into()), ("labels.app".into(), app.into())])
+            LogSource::from([("namespace".into(), "shop".into()), ("labels.app".into(), app.into())])
         };
         assert!(rules.of(&source("checkout")).contains(0));
-        assert!(!rules.of(&source("cart")).contains(0) && !rules.of(&Source::new()).contains(0));
+        assert!(!rules.of(&source("cart")).contains(0) && !rules.of(&LogSource::new()).contains(0));
     }
 
     #[test]

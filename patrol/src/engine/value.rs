@@ -1,7 +1,7 @@
 //! Compares fields with numbers, durations, sizes and texts.
 
 use super::{expression::Expression, literal};
-use crate::rule::{Operator, Test, Value};
+use crate::rule::{FieldTest, Operator, Value};
 
 #[derive(Debug)]
 pub struct Compare {
@@ -13,7 +13,7 @@ pub struct Compare {
 }
 
 impl Compare {
-    pub fn compile(test: &Test) -> Result<Compare, String> {
+    pub fn compile(test: &FieldTest) -> Result<Compare, String> {
         let regex = match (test.operator, &test.value) {
             (Operator::Matches | Operator::MatchesNot, Value::Text(text)) => {
                 Some(Expression::new(&format!("^(?s:{text})$"))?)
@@ -23,11 +23,11 @@ impl Compare {
         Ok(Compare { field: test.field.clone(), operator: test.operator, value: test.value.clone(), regex })
     }
 
-    /// Returns texts of which every matching record contains at least one.
+    /// Returns literal texts for prefiltering: every matching record contains at least one of them.
     /// They are parts of the value, or the name of the field.
     pub fn needs(&self) -> Option<Vec<Vec<u8>>> {
         let value = match (self.operator, &self.value) {
-            // A record can have a level without naming it.
+            // The level can be inferred, so the record need not contain its name.
             _ if self.field == "level" => return None,
             (Operator::Equal, Value::Text(text)) => literal::plain(text.as_bytes()).map(|text| vec![text]),
             (Operator::Matches, Value::Text(text)) => literal::required(text),
@@ -172,7 +172,9 @@ mod tests {
     #[test]
     fn a_missing_field_differs_from_every_value() {
         let holds = |operator, value, text: &str| {
-            Compare::compile(&Test { field: "x".into(), operator, value }).unwrap().holds(text.as_bytes())
+            Compare::compile(&FieldTest { field: "x".into(), operator, value })
+                .unwrap()
+                .holds(text.as_bytes())
         };
         assert!(holds(Operator::NotEqual, Value::Number(3.0), ""));
         assert!(!holds(Operator::Less, Value::Duration(Duration::from_secs(3)), ""));

@@ -136,7 +136,7 @@ fn note_pause(draft: &mut Value) {
     let reason =
         condition(draft, "Progressing").map(|is| text(is, &["reason"]).to_owned()).unwrap_or_default();
     if reason == TIMED_OUT {
-        // Keep the condition of an exceeded deadline when the rollout is paused or resumed.
+        // Keep `ProgressDeadlineExceeded` when the rollout is paused or resumed.
         return;
     }
     if paused && reason != "DeploymentPaused" {
@@ -308,7 +308,7 @@ fn condition_mut<'a>(draft: &'a mut Value, kind: &str) -> Option<&'a mut Value> 
 }
 
 /// Writes `observedGeneration`, counts and conditions. If `rolls` is set, also updates the progress
-/// of the rollout. The condition of an exceeded deadline stays until there is new progress.
+/// of the rollout. `ProgressDeadlineExceeded` stays until there is new progress.
 fn finish(control: &mut Control<'_>, deployment: &Arc<Value>, mut draft: Value, rolls: bool) {
     let sets = find(control, deployment);
     let wanted = number(deployment, &["spec", "replicas"]).unwrap_or(1);

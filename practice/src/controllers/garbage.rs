@@ -43,7 +43,7 @@ pub(crate) fn route(store: &Store, work: &mut Work, change: &Change) {
     }
 }
 
-/// Deletes the dependents of a deleted owner that have no other existing owner.
+/// Deletes the dependents of a deleted owner, unless they have another owner.
 pub(crate) fn dependents(control: &mut Control<'_>, uid: &str) {
     for key in control.store.dependents(uid) {
         let Some((object, resource)) = find(control, &key) else { continue };

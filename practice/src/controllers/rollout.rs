@@ -9,8 +9,8 @@ use std::sync::Arc;
 fn wanted_of(object: &Value) -> i64 {
     number(object, &["spec", "replicas"]).unwrap_or(0)
 }
-/// Returns the number of available pods, without those that the ReplicaSet will delete. Its status
-/// can be older than its size.
+/// Returns the number of available pods, without those that the ReplicaSet will delete. The status
+/// can lag behind `spec.replicas`.
 fn available(set: &Value) -> i64 {
     number(set, &["status", "availableReplicas"]).unwrap_or(0).min(wanted_of(set))
 }

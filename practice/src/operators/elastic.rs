@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 const SETS: &str = "statefulsets.apps";
-/// Annotation with the number of nodes that the copies of an index need.
+/// Annotation with the minimum number of nodes that can hold all copies of an index.
 const COPIES: &str = "practice.petrel.dev/copies";
 const HASH: &str = "common.k8s.elastic.co/template-hash";
 const RESTART: &str = "eck.k8s.elastic.co/restart-trigger";

@@ -41,9 +41,9 @@ pub enum Product {
     ClusterApi,
     Karpenter,
     ArgoRollouts,
-    /// Only the kinds of its routes, which need no operator.
+    /// Defines only the route kinds of the Gateway API. They need no operator.
     GatewayApi,
-    /// Only the kind `VirtualService`, which needs no operator.
+    /// Defines only Istio's kind `VirtualService`. It needs no operator.
     Istio,
 }
 

@@ -57,7 +57,8 @@ pub(crate) fn read<'a>(
     Ok((out, to.is_some()))
 }
 
-/// Returns the name of the requested container. Without a request, the pod must have only one.
+/// Returns the name of the requested container. If the client names none, the pod must have exactly
+/// one container.
 pub(crate) fn choose(pod: &Value, asked: &str, called: &str) -> Result<String, Failure> {
     let names: Vec<&str> =
         list(pod, &["spec", "containers"]).iter().map(|container| text(container, &["name"])).collect();

@@ -215,7 +215,8 @@ pub(crate) fn target(
         }
         [plural, rest @ ..] => {
             let resource = find(plural)?;
-            // Objects that belong to a namespace can only be listed without one.
+            // If the path has no namespace, namespaced objects can only be listed, not accessed by
+            // name.
             if resource.namespaced && !rest.is_empty() {
                 Err(Failure::no_resource())
             } else {

@@ -5,8 +5,8 @@ use crate::selector::Labels;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-/// The columns and cells of an object, in order.
-/// Clients show columns that start with `*` only on request.
+/// The columns and cells of an object, in order. Clients show columns that start with `*` only with
+/// `-o wide`.
 pub(super) type Cells = Vec<(&'static str, Value)>;
 
 pub(super) fn called(object: &Value) -> (&'static str, Value) {

@@ -42,7 +42,7 @@ struct Restarts<'a> {
 impl<'a> Restarts<'a> {
     fn add(&mut self, container: &'a Value) {
         self.count += number(container, &["restartCount"]).unwrap_or(0);
-        // RFC 3339 times in UTC have the same order as texts and as times.
+        // RFC 3339 times in UTC sort correctly as strings.
         self.last = self.last.max(text(container, &["lastState", "terminated", "finishedAt"]));
     }
 }

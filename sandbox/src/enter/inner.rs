@@ -5,7 +5,7 @@
 use super::{calls, files, root};
 use crate::layer::{Layer, LayerState};
 use crate::limits::Limits;
-use crate::outcome::Ended;
+use crate::outcome::ScriptEnd;
 use crate::wire::{self, Job, ProcessReport, SetupReport};
 use rustix::io::Errno;
 use rustix::process::{
@@ -32,7 +32,7 @@ const ENVIRONMENT: [(&str, &str); 5] = [
 ];
 
 pub fn run() -> io::Result<()> {
-    // Do this before the job arrives: no script may outlive the outer process.
+    // Set the death signal before the job arrives, so that no script outlives the outer process.
     set_parent_process_death_signal(Some(Signal::KILL))?;
     let socket = wire::socket_on_stdin()?;
     wire::send(&socket, &())?;
@@ -44,8 +44,8 @@ pub fn run() -> io::Result<()> {
     let may_start = missing.is_empty();
     wire::send(&socket, &ProcessReport::Prepared(setup))?;
     let ended = match prepared {
-        _ if !may_start => Ended::NotStarted("a required layer is missing".into()),
-        Err(why) => Ended::NotStarted(why),
+        _ if !may_start => ScriptEnd::NotStarted("a required layer is missing".into()),
+        Err(why) => ScriptEnd::NotStarted(why),
         Ok(()) => start(&job),
     };
     wire::send(&socket, &ProcessReport::Ended(ended))
@@ -96,7 +96,8 @@ fn give_up_capabilities() -> rustix::io::Result<()> {
     for number in 0..64 {
         match remove_capability_from_bounding_set(CapabilitySet::from_bits_retain(1 << number)) {
             Err(Errno::INVAL) => break,
-            // An unprivileged process may not change this set. It cannot get capabilities anyway.
+            // An unprivileged process may not change the bounding set, but gains no capabilities
+            // anyway.
             Err(Errno::PERM) if !geteuid().is_root() => break,
             other => other?,
         }
@@ -109,7 +110,7 @@ fn give_up_capabilities() -> rustix::io::Result<()> {
 fn limit(limits: &Limits) -> rustix::io::Result<()> {
     let bounds = [
         (Resource::Cpu, limits.cpu),
-        // The inner and the outer process count towards this limit too.
+        // The inner and the outer process count towards the process limit too.
         (Resource::Nproc, limits.processes + 2),
         (Resource::Fsize, limits.file_size),
         (Resource::Nofile, 256),
@@ -124,9 +125,9 @@ fn limit(limits: &Limits) -> rustix::io::Result<()> {
     })
 }
 
-fn start(job: &Job) -> Ended {
+fn start(job: &Job) -> ScriptEnd {
     let Some((program, arguments)) = job.command.split_first() else {
-        return Ended::NotStarted("the command is empty".into());
+        return ScriptEnd::NotStarted("the command is empty".into());
     };
     // `env_clear` with a search in PATH makes std use `fork`.
     // `posix_spawn` would need more memory than the limit allows.
@@ -139,9 +140,9 @@ fn start(job: &Job) -> Ended {
         .spawn();
     match child.and_then(|mut child| child.wait()) {
         Ok(status) => match (status.code(), status.signal()) {
-            (Some(code), _) => Ended::Exited(code),
-            (None, signal) => Ended::Signalled(signal.unwrap_or_default()),
+            (Some(code), _) => ScriptEnd::Exited(code),
+            (None, signal) => ScriptEnd::Signalled(signal.unwrap_or_default()),
         },
-        Err(error) => Ended::NotStarted(format!("cannot start {program}: {error}")),
+        Err(error) => ScriptEnd::NotStarted(format!("cannot start {program}: {error}")),
     }
 }

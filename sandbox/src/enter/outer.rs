@@ -4,7 +4,7 @@
 
 use super::inner::INNER;
 use crate::layer::Layer;
-use crate::outcome::Ended;
+use crate::outcome::ScriptEnd;
 use crate::wire::{self, Job, ProcessReport, SetupReport};
 use nix::sched::{CloneFlags, unshare};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -182,11 +182,11 @@ fn watch(
         received.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect();
     if !messages.iter().any(|message| matches!(message, ProcessReport::Ended(_))) {
         messages.push(match reason {
-            StopReason::Deadline => ProcessReport::Ended(Ended::Deadline),
+            StopReason::Deadline => ProcessReport::Ended(ScriptEnd::Deadline),
             StopReason::Caller => ProcessReport::Aborted,
-            StopReason::Inner => {
-                ProcessReport::Ended(Ended::NotStarted(format!("the inner process ended early: {status}")))
-            }
+            StopReason::Inner => ProcessReport::Ended(ScriptEnd::NotStarted(format!(
+                "the inner process ended early: {status}"
+            ))),
         });
     }
     Ok(messages)

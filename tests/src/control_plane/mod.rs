@@ -138,7 +138,8 @@ impl Files {
             ("etcd-servers", etcd),
             ("bind-address", "127.0.0.1"),
             ("advertise-address", "127.0.0.1"),
-            // The API server cannot have endpoints, because they must not be loopback addresses.
+            // Disable the API server's own Endpoints, because Kubernetes forbids loopback addresses
+            // there.
             ("endpoint-reconciler-type", "none"),
             ("secure-port", &self.port.to_string()),
             ("tls-cert-file", &certificate),
@@ -159,7 +160,7 @@ impl Files {
             ("requestheader-group-headers", "X-Remote-Group"),
             ("requestheader-extra-headers-prefix", "X-Remote-Extra-"),
             ("audit-log-path", &self.audit_log().display().to_string()),
-            // The maximum size in megabytes. It is never reached, because tests read only one file.
+            // Use a huge size limit to prevent log rotation, because tests read only one file.
             ("audit-log-maxsize", "10000"),
             ("audit-policy-file", &self.path("audit-policy.json")),
         ])

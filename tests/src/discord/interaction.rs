@@ -126,7 +126,7 @@ impl Discord {
         ok(state.message_json(&message))
     }
 
-    /// Handles calls about the first answer to an interaction.
+    /// Handles calls to `@original`, the initial response to an interaction.
     pub(super) fn original(&self, state: &mut State, method: &str, token: &str, body: &Value) -> Answer {
         let interaction = self.living(state, token)?;
         let id = interaction.original.ok_or(UNKNOWN_MESSAGE)?;

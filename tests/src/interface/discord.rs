@@ -61,7 +61,7 @@ impl ViaDiscord {
     }
 }
 
-/// Words in the titles of results that also have a reason.
+/// Words in the titles of those result messages that also give a reason.
 const WITH_REASON: [&str; 6] =
     ["failed", "undone", "refused", "nothing was done", "denied by", "cancelled by"];
 

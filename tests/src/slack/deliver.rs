@@ -83,8 +83,8 @@ impl Slack {
         Outcome { acknowledged, said, lost }
     }
 
-    /// Makes one attempt to send a payload.
-    /// The error is the reason that Slack names in its next attempt.
+    /// Makes one attempt to send a payload. The error is the retry reason that Slack sends with the
+    /// next attempt.
     async fn send(
         &self,
         kind: &'static str,

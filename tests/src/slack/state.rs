@@ -226,7 +226,7 @@ impl State {
         id
     }
 
-    /// Creates a `response_url`. Returns its last part.
+    /// Creates a `response_url`. Returns the id at the end of its path.
     pub fn response(&mut self, channel: &str, user: &str) -> String {
         let id = uuid::Uuid::new_v4().simple().to_string();
         let (channel, user) = (channel.to_string(), user.to_string());

@@ -57,6 +57,6 @@ async fn a_pipeline_continues_when_people_approve() {
     ] {
         let other = [&verify[..], &["--title", "Deploy web 1.4", "--details", details], place].concat();
         let (valid, why) = approval(&other).await;
-        assert!(!valid && why.contains("people approved something else"), "{place:?}: {why}");
+        assert!(!valid && why.contains("proof is for another approval"), "{place:?}: {why}");
     }
 }

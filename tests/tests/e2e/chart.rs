@@ -106,7 +106,7 @@ fn mount(objects: &[Value], folder: &Path) {
             false => ("ConfigMap", &source["configMap"]),
         };
         let is_it = |object: &&Value| object["kind"] == kind && object["metadata"]["name"] == from["name"];
-        // The chart does not create all Secrets.
+        // Skip Secrets that the chart does not create.
         let Some(object) = objects.iter().find(is_it) else { continue };
         let files: Vec<(&str, &str)> = match from["items"].as_array() {
             Some(items) => items

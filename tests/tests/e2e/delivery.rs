@@ -1,7 +1,7 @@
 //! Tests what people see if a chat platform rejects a message, loses an answer or hides a channel.
 
 use jiff::Timestamp;
-use ledger::{Picture, PictureId, Place};
+use ledger::{PictureId, Place, StoredPicture};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tests::environment::{Environment, Inward, POLICY, Platforms};
@@ -57,7 +57,7 @@ async fn a_card_waits_some_seconds_for_its_picture_and_is_then_posted_without_it
     let (slack, ops) = (env.slack(), slack::channel_id("ops"));
     let (id, alt) = (PictureId::new(), "load of checkout".to_string());
     let picture = json!({"id": id, "alt": alt});
-    let stored = Picture { id, alt, svg: "<svg/>".into(), png: vec![1; 4], guard: json!({}) };
+    let stored = StoredPicture { id, alt, svg: "<svg/>".into(), png: vec![1; 4], guard: json!({}) };
     env.ledger.keep_picture(&stored, Timestamp::now()).await.expect("a picture");
     let place = Place(format!("slack:{}:{ops}", slack::TEAM));
     for (title, rejections) in [("ready soon", 2), ("never ready", 9)] {

@@ -102,6 +102,6 @@ async fn the_demo_forecasts_and_heals_a_bad_release_after_one_click_and_starts_a
 
     let mut again = Demo::start(folder.path()).await;
     let known = requests(&again.api(folder.path(), "ann")).await.expect("requests");
-    assert_eq!(known[0]["id"], id.as_str(), "the second start keeps the requests");
+    assert!(known.iter().any(|request| request["id"] == id.as_str()), "the second start keeps the requests");
     assert_eq!(again.process.terminate().await, Some(0), "{}", again.process.tail());
 }

@@ -36,7 +36,7 @@ fn every_guarantee_names_existing_tests() {
     assert!(named >= 20, "only {named} tests are named");
 }
 
-/// Returns true if a heading of the page has this address on GitHub.
+/// Returns whether a heading of the page has this anchor on GitHub.
 fn has_section(page: &Path, section: &str) -> bool {
     let text = fs::read_to_string(page).expect("a page");
     text.lines().filter(|line| line.starts_with('#')).any(|line| {

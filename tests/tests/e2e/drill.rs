@@ -97,7 +97,7 @@ async fn a_drill_is_reported_and_a_suite_fails_if_healing_gets_worse() {
     )
     .await;
     assert_eq!(code, Some(1), "{said}");
-    assert!(said.contains("last time it was healed after") && said.contains("0 of 2"), "{said}");
+    assert!(said.contains("not healed; last time healing") && said.contains("0 of 2"), "{said}");
 }
 
 #[tokio::test]

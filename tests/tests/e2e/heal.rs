@@ -149,7 +149,8 @@ async fn a_missing_metric_requires_approval() {
     env.cluster.deployment("checkout", 1).await.expect("a deployment");
     let labels = about_a_pod(&env, "HighLatency", "critical").await;
     hook(&env).tell(&[alert(labels, Timestamp::now(), None)]).await.expect("an answer");
-    // People may restart without approval. The rule may not, because its metric is missing.
+    // The policy allows restarts without approval, but this one needs an approval because the
+    // metric in the rule's condition is missing.
     let request = request_in(&env, RequestState::Awaiting).await;
     assert!(
         request.ask.with_person.as_deref().is_some_and(|why| why.contains("could not be evaluated")),
@@ -285,8 +286,8 @@ async fn ten_thousand_alerts_make_few_incidents_and_no_automatic_changes() {
     assert!(cards <= 50, "{cards} cards in the room");
 }
 
-/// The commits between an alert and its request. The test kills Petrel fewer than ten times, which
-/// is the limit for repairs per hour in a namespace.
+/// The commits between an alert and its request. The test kills Petrel fewer than ten times,
+/// because a namespace allows only ten repairs per hour.
 const BOUNDARIES: [(&str, u32); 5] = [
     ("event.receive", 0),
     ("incident.fold", 0),

@@ -249,7 +249,7 @@ fn a_profile_opens_the_sandbox(docker: &Docker, home: &Path) {
         format!("--volume={}:/etc/petrel:ro", home.display()),
     ];
     let checked = docker.run(&[&RESTRICTED[..], &[&options[0], &options[1], "petrel", "check"]].concat());
-    assert!(checked.contains("ok    sandbox: commands of rules run in it"), "{checked}");
+    assert!(checked.contains("ok    sandbox: the commands of rules run isolated"), "{checked}");
 }
 
 /// Checks that the image of the demo starts. Only long test runs do this, because installing

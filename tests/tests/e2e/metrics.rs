@@ -73,7 +73,7 @@ async fn a_forecast_in_chat_has_its_numbers_its_reasons_and_its_picture() {
     assert!((1.5..1.7).contains(&peak), "the peak is a third above the mean of 1.2 cores: {}", said.text);
     let noon = said.text.split_once(" around ").expect("a time").1;
     assert!(["11:", "12:"].contains(&&noon[11..14]), "at noon: {}", said.text);
-    for words in ["every day", "MASE", "the past repeated", "% in the 95 % one", "0.02 cores", "limits"] {
+    for words in ["every day", "MASE", "simply repeated", "in the 95 % interval", "0.02 cores", "limits"] {
         assert!(said.text.contains(words), "{words}: {}", said.text);
     }
     let picture = said.html.split_once("/pictures/").expect("a picture").1;
@@ -153,7 +153,7 @@ async fn a_clusters_api_server_reads_forecasts_over_tls() {
     assert!(said.contains("ca.crt") && said.contains("docs/METRICS.md"), "{said}");
     let (identity, authority) = certificates(&folder);
     let said = checked(&env).await;
-    assert!(said.starts_with("ok ") && said.contains("its certificates can be used"), "{said}");
+    assert!(said.starts_with("ok ") && said.contains("the certificates are usable"), "{said}");
     env.start().await.expect("a replica");
 
     let client =

@@ -129,8 +129,8 @@ async fn after_a_kill_discords_session_is_resumed_and_missed_commands_run_once()
     };
     assert_eq!(wait::until("the missed command to run", done).await, 1);
     assert_eq!(discord.identifies(), identified, "Petrel resumed the session");
-    // With a second replica, people do not notice the kill, because the replica answers within
-    // Discord's limit of three seconds. On a busy machine, some answers may be late, but not all.
+    // When one replica is killed, the second one answers within Discord's limit of three seconds.
+    // On a busy machine, some answers may be late, but not all.
     let options = json!([{"name": "command", "type": 3, "value": "whoami"}]);
     let mut answered = None;
     for first in 1..4 {

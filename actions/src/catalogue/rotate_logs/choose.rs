@@ -28,7 +28,7 @@ pub struct ListedFile {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Job {
+pub enum FileJob {
     /// Remove an older file of a log.
     Remove(ListedFile),
     /// Compress the log into a new file, then empty it.
@@ -84,7 +84,7 @@ pub fn read(listed: &str) -> Vec<ListedFile> {
 /// Returns the files to change. Removals come first, because compressing needs space.
 /// Keeps the newest `keep` older files of each log, including the new one.
 /// If an application starts a new file each day, its newest file stays unchanged.
-pub fn choose(glob: &Glob, found: &[ListedFile], keep: usize) -> Vec<Job> {
+pub fn choose(glob: &Glob, found: &[ListedFile], keep: usize) -> Vec<FileJob> {
     let mut families: BTreeMap<String, Vec<&ListedFile>> = BTreeMap::new();
     for file in found {
         let family = family(&file.name);
@@ -98,10 +98,10 @@ pub fn choose(glob: &Glob, found: &[ListedFile], keep: usize) -> Vec<Job> {
         let live = files.iter().position(|file| file.name == family).map(|at| files.remove(at));
         let rotates = live.is_some_and(|live| live.size > 0);
         if let Some(live) = live.filter(|_| rotates) {
-            rotations.push(Job::Rotate(live.clone()));
+            rotations.push(FileJob::Rotate(live.clone()));
         }
         let old = files.into_iter().skip(keep - usize::from(rotates).min(keep));
-        removals.extend(old.map(|file| Job::Remove(file.clone())));
+        removals.extend(old.map(|file| FileJob::Remove(file.clone())));
     }
     removals.extend(rotations);
     removals
@@ -132,14 +132,14 @@ fn is_log(family: &str) -> bool {
         && (name.contains("log") || ENDINGS.contains(&ending) || NAMES.contains(&name.as_str()))
 }
 
-impl Job {
+impl FileJob {
     pub fn is_compressed(&self) -> bool {
         [".gz", ".bz2", ".xz", ".zst"].iter().any(|ending| self.name().ends_with(ending))
     }
 
     fn found(&self) -> &ListedFile {
         match self {
-            Job::Remove(found) | Job::Rotate(found) => found,
+            FileJob::Remove(found) | FileJob::Rotate(found) => found,
         }
     }
 
@@ -154,7 +154,7 @@ impl Job {
 
     /// Returns the arguments for the script that rotates logs.
     pub fn words(&self) -> [String; 3] {
-        let act = if matches!(self, Job::Remove(_)) { "remove" } else { "rotate" };
+        let act = if matches!(self, FileJob::Remove(_)) { "remove" } else { "rotate" };
         [act.to_string(), self.found().inode.to_string(), self.name().to_string()]
     }
 }
@@ -180,7 +180,7 @@ mod tests {
     }
 
     fn chosen(pattern: &str, names: &[&str], keep: usize) -> Vec<String> {
-        let word = |job: &Job| format!("{} {}", job.words()[0], job.name());
+        let word = |job: &FileJob| format!("{} {}", job.words()[0], job.name());
         choose(&glob(pattern), &files(names), keep).iter().map(word).collect()
     }
 
@@ -286,7 +286,7 @@ mod tests {
             let mut all = vec!["a.log"];
             all.extend(names.iter().map(String::as_str));
             let jobs = choose(&glob("/l/*.log"), &files(&all), keep);
-            let removed = jobs.iter().filter(|job| matches!(job, Job::Remove(_))).count();
+            let removed = jobs.iter().filter(|job| matches!(job, FileJob::Remove(_))).count();
             prop_assert_eq!(generations + 1 - removed, (generations + 1).min(keep));
         }
 

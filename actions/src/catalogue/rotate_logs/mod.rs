@@ -11,19 +11,19 @@ mod choose;
 mod script_tests;
 
 use super::prelude::*;
-use crate::cluster::{Bounds, Cluster, ClusterError, Executed, NODES, POD_EXEC, by_word, is_dns_label};
+use crate::cluster::{Cluster, ClusterError, ExecLimits, Executed, NODES, POD_EXEC, by_word, is_dns_label};
 use crate::host;
 use crate::host::rotation::{CHECK, LIST, ROTATE, command, is_in};
 use crate::json::items;
 use crate::objects::text;
 use crate::outside::CallError;
-use choose::{Glob, Job};
+use choose::{FileJob, Glob};
 use std::time::Duration;
 
 const MOST_PODS: usize = 20;
 /// Maximum number of files in one pod that a plan may change.
 const MOST_FILES: usize = 200;
-const LISTING: Bounds = Bounds { takes: Duration::from_secs(5), prints: 256 << 10 };
+const LISTING: ExecLimits = ExecLimits { takes: Duration::from_secs(5), prints: 256 << 10 };
 /// Time limit of the action in seconds.
 const WITHIN_S: u32 = 300;
 
@@ -81,7 +81,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let glob = Glob::parse(files).map_err(PlanError::Invalid)?;
     let keep = context.parameters["keep"].as_u64().unwrap_or(1).max(1) as usize;
     allowed(&glob.folder, &context).map_err(PlanError::Invalid)?;
-    let subject = Subject::read(&context).await?;
+    let subject = LiveTarget::read(&context).await?;
     let places = places(&subject, context.parameters["container"].as_str()).await?;
     let chosen = places.iter().map(|place| choose(&subject.cluster, place, &glob, keep));
     let chosen = futures::future::try_join_all(chosen).await?;
@@ -106,18 +106,18 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             let name = shown(job.name());
             freed += job.size();
             match job {
-                Job::Remove(_) => {
+                FileJob::Remove(_) => {
                     removed += 1;
                     diff.push_str(&format!("-{name}\n"));
                 }
-                Job::Rotate(_) => {
+                FileJob::Rotate(_) => {
                     emptied += 1;
                     diff.push_str(&format!("+{name}.{stamp}.gz\n!{name} is emptied\n"));
                 }
             }
         }
         notes.push(format!("{words}: {} of logs are removed or compressed", bytes(freed)));
-        let words = std::iter::once(stamp.clone()).chain(jobs.iter().flat_map(Job::words));
+        let words = std::iter::once(stamp.clone()).chain(jobs.iter().flat_map(FileJob::words));
         steps.push(place.step(command(ROTATE, &glob.folder, words)));
     }
     if steps.is_empty() {
@@ -149,7 +149,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     })
 }
 
-/// Where logs are rotated: in a container of a pod, or on the machine of a node.
+/// The place where logs are rotated: in a container of a pod, or on the machine of a node.
 struct LogLocation {
     object: ObjectRef,
     container: Option<String>,
@@ -185,7 +185,7 @@ impl LogLocation {
     }
 }
 
-async fn places(subject: &Subject, wanted: Option<&str>) -> Result<Vec<LogLocation>> {
+async fn places(subject: &LiveTarget, wanted: Option<&str>) -> Result<Vec<LogLocation>> {
     if subject.reference.kind == "Node" {
         return match wanted {
             None => Ok(vec![LogLocation { object: subject.reference.clone(), container: None }]),
@@ -208,7 +208,7 @@ async fn places(subject: &Subject, wanted: Option<&str>) -> Result<Vec<LogLocati
     match places.len() {
         0 => Err(PlanError::Invalid(format!("{words} has no running container"))),
         count if count > MOST_PODS => Err(PlanError::Invalid(format!(
-            "{words} has {count} pods; more than {MOST_PODS} are too many at once: name one"
+            "{words} has {count} pods, but the limit is {MOST_PODS}; name a single pod"
         ))),
         _ => Ok(places),
     }
@@ -239,7 +239,7 @@ fn reference(pod: &Value) -> ObjectRef {
     ObjectRef { uid, ..ObjectRef::new("v1", "Pod", Some(&namespace), name) }
 }
 
-/// Fails if the configuration does not allow to rotate logs in this folder.
+/// Fails if the configuration does not allow log rotation in this folder.
 fn allowed(folder: &str, context: &PlanContext<'_>) -> Result<(), String> {
     let (cluster, target) = (context.cluster, context.target);
     let (folders, at, table) = match by_word(&target.kind) {
@@ -253,14 +253,14 @@ fn allowed(folder: &str, context: &PlanContext<'_>) -> Result<(), String> {
     }
     let known = if folders.is_empty() { "none".to_string() } else { folders.join(", ") };
     Err(format!(
-        "{folder} is in no folder whose logs may be rotated {at} ({known}); if only logs are there, add it to \
+        "{folder} is outside the allowed log folders {at} ({known}); if it contains only logs, add it to \
          log_folders of that {table} in petrel.toml"
     ))
 }
 
 /// The files to change in one place.
 struct Chosen {
-    jobs: Vec<Job>,
+    jobs: Vec<FileJob>,
     /// Files that have the name of a log, but do not contain text.
     left: Vec<String>,
     /// Number of files in the log folder.
@@ -282,7 +282,8 @@ async fn choose(cluster: &Cluster, place: &LogLocation, glob: &Glob, keep: usize
     let found = choose::read(&run(LIST, Vec::new()).await?);
     let mut jobs = choose::choose(glob, &found, keep);
     if jobs.len() > MOST_FILES {
-        let why = format!("{} files of {} are too many at once", jobs.len(), place.words());
+        let why =
+            format!("{} files of {} are too many at once; use a narrower pattern", jobs.len(), place.words());
         return Err(PlanError::Invalid(why));
     }
     let texts: Vec<String> =

@@ -1,6 +1,6 @@
 //! Runs the commands of `rotate-logs` with real shells in real folders.
 
-use super::choose::{self, Glob, Job};
+use super::choose::{self, FileJob, Glob};
 use crate::host::rotation::{CHECK, LIST, ROTATE, command};
 use std::fs;
 use std::path::Path;
@@ -35,7 +35,7 @@ fn rotate(folder: &Path, keep: usize) -> (i32, String) {
     let (code, listed, _) = run(&command(LIST, &glob.folder, std::iter::empty()));
     assert_eq!(code, 0);
     let jobs = choose::choose(&glob, &choose::read(&listed), keep);
-    let words = std::iter::once("S".to_string()).chain(jobs.iter().flat_map(Job::words));
+    let words = std::iter::once("S".to_string()).chain(jobs.iter().flat_map(FileJob::words));
     let words = command(ROTATE, &glob.folder, words);
     let (code, _, said) = run(&words);
     // Running the same command again must change nothing.
@@ -110,7 +110,7 @@ fn a_file_name_is_never_run_as_code() {
     let jobs = choose::choose(&glob, &choose::read(&listed), 1);
     // The listing skips the file whose name contains a line break.
     assert_eq!(jobs.len(), nasty.len() - 1, "{listed}");
-    let words = std::iter::once("S".to_string()).chain(jobs.iter().flat_map(Job::words));
+    let words = std::iter::once("S".to_string()).chain(jobs.iter().flat_map(FileJob::words));
     let (code, _, said) = run(&command(ROTATE, &glob.folder, words));
     assert_eq!(code, 0, "{said}");
     assert!(!names(&folder).iter().any(|name| name == "hit"));

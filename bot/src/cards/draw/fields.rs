@@ -5,10 +5,10 @@ use crate::cards::card::POINTS;
 use ledger::{Phase, PodChange, RequestState, RequestView, StepRecord, StepState, Verdict};
 use std::collections::BTreeSet;
 
-/// Length in bytes from which a diff gets a warning, because chats show only a part of it.
+/// Diffs above this size in bytes get a warning, because chats show only a part of them.
 const LONG_DIFF: usize = 3_000;
 
-/// The fields in [`POINTS`] come first, because they decide whether somebody approves.
+/// The fields in [`POINTS`] come first, because approvers need them for their decision.
 pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     let (request, run) = (&view.request, view.run.as_ref());
     let (ask, plan, blast) = (&request.ask, &request.plan, &request.plan.blast);

@@ -9,7 +9,7 @@ use actions::policy::Access;
 use heal::{
     event::Event,
     incident::{Alert, End, Handling, HealingResult, Incident, Task},
-    react::Notice,
+    react::HealingNotice,
 };
 use jiff::Timestamp;
 use ledger::{RequestId, RequestState, RequestView};
@@ -140,13 +140,15 @@ pub fn incident_details(
 }
 
 /// Draws a notice about an incident or an alert storm. `labels` returns the labels of a cluster.
-pub fn notice(notice: &Notice, labels: impl Fn(&str) -> BTreeMap<String, String>) -> Card {
+pub fn notice(notice: &HealingNotice, labels: impl Fn(&str) -> BTreeMap<String, String>) -> Card {
     let of = |incident: &Incident| labels(incident.group.cluster().unwrap_or_default());
     match notice {
-        Notice::Escalation { incident, why, history } => call(incident, why, history, &of(incident)),
-        Notice::Message { incident, rule, text } => told(incident, rule, text.as_deref(), &of(incident)),
-        Notice::StormBegan { cluster } => storm(cluster, &labels(cluster), true),
-        Notice::StormEnded { cluster } => storm(cluster, &labels(cluster), false),
+        HealingNotice::Escalation { incident, why, history } => call(incident, why, history, &of(incident)),
+        HealingNotice::Message { incident, rule, text } => {
+            told(incident, rule, text.as_deref(), &of(incident))
+        }
+        HealingNotice::StormBegan { cluster } => storm(cluster, &labels(cluster), true),
+        HealingNotice::StormEnded { cluster } => storm(cluster, &labels(cluster), false),
     }
 }
 
@@ -235,8 +237,7 @@ pub fn end(end: &End) -> String {
         End::Healed { .. } => "Healed".into(),
         End::TakenOver { by } => format!("Taken over by {by}"),
         End::Escalated { to } => format!("Escalated to {to}"),
-        // A person, the cluster itself, or the undo of a change by Petrel may have resolved the
-        // incident.
+        // The cause is unknown: a person, the cluster itself, or Petrel undoing a change.
         End::Itself => "Resolved".into(),
     }
 }
@@ -261,8 +262,8 @@ fn status(incident: &Incident, handling: &Handling, fix: Fix) -> String {
     }
 }
 
-/// Returns tone and status of an incident for lists, which only know whether the fix needs an
-/// approval.
+/// Returns the tone and status of an incident in lists. Lists do not load the fix's request, so
+/// they pass only `needs_approval`.
 pub fn standing(incident: &Incident, handling: &Handling, needs_approval: bool) -> (Tone, String) {
     let state = if needs_approval { RequestState::Awaiting } else { RequestState::Running };
     let fix = handling.request.map(|request| (request, state));

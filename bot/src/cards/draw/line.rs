@@ -41,8 +41,8 @@ fn with_reason(request: &Request) -> (String, Option<String>) {
     }
 }
 
-/// Announces that a card in the room needs an approval again, because its plan or its request is
-/// new.
+/// Announces that a card already in the room needs an approval, because it now shows a new plan or
+/// a new request.
 pub fn needs_approval(request: &Request, labels: &BTreeMap<String, String>) -> Card {
     let says =
         if request.revision > 1 { "the plan has changed and needs approval" } else { "needs approval" };

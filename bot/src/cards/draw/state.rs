@@ -156,7 +156,7 @@ fn question_text(asked: &RunQuestion) -> String {
             format!("The next steps wait for {}.", approvers(quorum, &nobody))
         }
         Asks::Overwrite { why } => {
-            format!("{}. Undo the change of this run anyway?", upper(why.trim_end_matches('.')))
+            format!("{}. Undo this run's change anyway?", upper(why.trim_end_matches('.')))
         }
         Asks::Paused { by } => {
             format!("Paused for break-glass request {}. Continue when that is done.", by.short())

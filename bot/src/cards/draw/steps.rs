@@ -41,7 +41,7 @@ pub(super) fn steps(view: &RequestView) -> Vec<StepLine> {
         (RequestState::Failed, _) if run.verify_until.is_some() => "failed",
         _ => "waiting",
     };
-    // The steps of runbooks contain their own checks.
+    // Runbook plans have no final check, because their steps contain the checks.
     if !request.plan.verify.conditions.is_empty() {
         let text = format!("check: {}", checks(&request.plan));
         lines.push(StepLine { state: verify.into(), text });

@@ -1,6 +1,6 @@
 //! Checks the clusters, Petrel's rights there, their metrics, and the sandbox.
 
-use super::report::Report;
+use super::report::CheckReport;
 use crate::{cli::output::explain, config::Config};
 use actions::{
     cluster::{Cluster, Clusters},
@@ -12,9 +12,9 @@ use http::Method;
 use jiff::Timestamp;
 use serde_json::Value;
 
-pub async fn check(config: &Config, report: &mut Report) {
+pub async fn check(config: &Config, report: &mut CheckReport) {
     if config.clusters.is_empty() {
-        report.warn("clusters", "there are none", "add a [[cluster]] with name and kubeconfig");
+        report.warn("clusters", "no cluster is configured", "add a [[cluster]] with name and kubeconfig");
     }
     for cluster in &config.clusters {
         let label = cluster.labels.get("production").map(String::as_str);
@@ -49,7 +49,8 @@ pub async fn check(config: &Config, report: &mut Report) {
                 }
             }
             (_, trouble) => {
-                let text = trouble.clone().unwrap_or_else(|| "it does not say its version".into());
+                let text =
+                    trouble.clone().unwrap_or_else(|| "the cluster does not report its version".into());
                 // Remove the cluster's name from the error, because the report line already begins
                 // with it.
                 let text = text.strip_prefix(&format!("{what}: ")).unwrap_or(&text);
@@ -60,12 +61,13 @@ pub async fn check(config: &Config, report: &mut Report) {
 }
 
 /// Warns about each missing Kubernetes right, with the allowed commands that need it.
-async fn rights(cluster: &Cluster, policy: &Policy, what: &str, report: &Report) {
+async fn rights(cluster: &Cluster, policy: &Policy, what: &str, report: &CheckReport) {
     match NeededRights::by(policy, cluster).missing(cluster).await {
         Ok(missing) if missing.is_empty() => {
             let people =
                 if cluster.impersonates() { ", and may act in the name of every person" } else { "" };
-            let text = format!("its credentials have the rights for all that the policy allows{people}");
+            let text =
+                format!("its credentials have the rights for everything that the policy allows{people}");
             report.ok(what, &text);
         }
         Ok(missing) => {
@@ -73,21 +75,24 @@ async fn rights(cluster: &Cluster, policy: &Policy, what: &str, report: &Report)
                 report.warn(
                     what,
                     &format!("{} will not work: not allowed to {}", commands.join(", "), rights.join(", ")),
-                    &format!("apply what `petrel rbac {}` prints, or do without them", cluster.name()),
+                    &format!(
+                        "if you need these commands, apply the output of `petrel rbac {}`",
+                        cluster.name()
+                    ),
                 );
             }
         }
         Err(error) => report.warn(
             what,
             &format!("cannot find out the rights of its credentials: {error}"),
-            "let them create selfsubjectaccessreviews (ClusterRole system:basic-user)",
+            "let the account create selfsubjectaccessreviews (ClusterRole system:basic-user)",
         ),
     }
 }
 
 /// Checks Prometheus. Only forecasts and conditions on metrics need it, so a cluster without
 /// Prometheus is fine.
-async fn prometheus(cluster: &Cluster, report: &mut Report) {
+async fn prometheus(cluster: &Cluster, report: &mut CheckReport) {
     let Ok(prometheus) = cluster.prometheus() else { return };
     let what = format!("prometheus of {}", cluster.name());
     match prometheus.look(Timestamp::now()).await {
@@ -101,7 +106,7 @@ async fn prometheus(cluster: &Cluster, report: &mut Report) {
             report.warn(
                 &what,
                 &format!("it answers, but has no {}", missing.join(", no ")),
-                "let it scrape them, or set other queries with [[cluster.prometheus.query]]",
+                "scrape these metrics, or set other queries with [[cluster.prometheus.query]]",
             );
         }
         Err(error) => report.error(&what, &error.to_string(), "see docs/METRICS.md"),
@@ -110,7 +115,7 @@ async fn prometheus(cluster: &Cluster, report: &mut Report) {
 
 /// Checks the HTTP services. Some have no page at the root path, so only a missing response is an
 /// error.
-async fn services(cluster: &Cluster, report: &mut Report) {
+async fn services(cluster: &Cluster, report: &mut CheckReport) {
     for service in cluster.endpoints() {
         let what = format!("service {} of {}", service.name(), cluster.name());
         match cluster.call_service(Method::GET, &format!("{}/", service.name()), &Value::Null).await {
@@ -126,10 +131,10 @@ async fn services(cluster: &Cluster, report: &mut Report) {
 }
 
 /// Checks the sandbox. Only rules with `exec` need it, so problems are warnings.
-pub async fn sandbox(config: &Config, report: &Report) {
+pub async fn sandbox(config: &Config, report: &CheckReport) {
     let fix = "until that is fixed, rules run no commands (docs/SANDBOX.md)";
     match config.sandbox.run(&["true".to_owned()]).await {
-        Ok(ran) if ran.ended == sandbox::Ended::Exited(0) => {
+        Ok(ran) if ran.ended == sandbox::ScriptEnd::Exited(0) => {
             let missing: Vec<String> = ran
                 .layers
                 .iter()
@@ -141,7 +146,7 @@ pub async fn sandbox(config: &Config, report: &Report) {
                 false => format!("without {}", missing.join(", ")),
             };
             let remarks: String = ran.remarks.iter().map(|remark| format!("; {remark}")).collect();
-            report.ok("sandbox", &format!("commands of rules run in it, {layers}{remarks}"));
+            report.ok("sandbox", &format!("the commands of rules run isolated, {layers}{remarks}"));
         }
         Ok(ran) => {
             report.warn("sandbox", &format!("the command `true` failed in the sandbox: {:?}", ran.ended), fix)

@@ -1,12 +1,12 @@
 //! Checks the database, the rights of the serving role, and undelivered cards.
 
-use super::report::Report;
+use super::report::CheckReport;
 use crate::{cli::output::explain, config::Config, database};
 use ledger::{Ledger, LedgerError};
 
 const CHECK_SERVER: &str = "check that the server runs";
 
-pub async fn check(config: &Config, report: &mut Report) {
+pub async fn check(config: &Config, report: &mut CheckReport) {
     let database = match database::open_once(&config.database).await {
         Ok(database) => database,
         Err(error) => {
@@ -21,7 +21,7 @@ pub async fn check(config: &Config, report: &mut Report) {
         report.warn(
             "audit log",
             "there are no checkpoints outside the database, so nobody would see if the newest entries were deleted",
-            "add [audit] with checkpoint_dir and signing_key_file",
+            "add [audit] with checkpoint_dir and signing_key_file; with the Helm chart, set checkpoints.existingClaim",
         );
     }
     if let Err(error) = database.close().await {
@@ -29,7 +29,7 @@ pub async fn check(config: &Config, report: &mut Report) {
     }
 }
 
-async fn look(ledger: &Ledger, report: &mut Report) -> Result<(), LedgerError> {
+async fn look(ledger: &Ledger, report: &mut CheckReport) -> Result<(), LedgerError> {
     let version = ledger.ping().await?;
     report.ok("database", &format!("PostgreSQL {version}, schema up to date"));
     for (place, count, why) in ledger.rooms_given_up().await? {
@@ -45,7 +45,7 @@ async fn look(ledger: &Ledger, report: &mut Report) -> Result<(), LedgerError> {
     } else {
         report.error(
             "audit log",
-            &format!("the serving role could change it: {}", rights.join(", ")),
+            &format!("the serving role has rights to change the audit log: {}", rights.join(", ")),
             "use a role in [database] url that does not own the schema, and run `petrel migrate` again",
         );
     }

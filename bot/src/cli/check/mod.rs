@@ -12,12 +12,12 @@ use crate::interfaces::{console, discord, slack};
 use crate::workers::investigate;
 use anyhow::Result;
 use heal::rules::RulesHandle;
-use report::Report;
+use report::CheckReport;
 use std::{error::Error, path::Path, process::ExitCode};
 
 /// Prints the results and returns an error exit code if there is an error. Warnings do not count.
 pub async fn check(file: &Path) -> Result<ExitCode> {
-    let mut report = Report::default();
+    let mut report = CheckReport::default();
     let config = match Config::load(file) {
         Ok(config) => config,
         Err(error) => {
@@ -29,7 +29,7 @@ pub async fn check(file: &Path) -> Result<ExitCode> {
     secrets::check(&config, &report);
     proxies(&config, &report);
     if config.runner.concurrency == 0 {
-        let fix = "remove it, unless you are restoring a backup or other replicas make the changes";
+        let fix = "remove this setting, unless you are restoring a backup or other replicas make the changes";
         report.warn("runner", "[runner] concurrency is 0, so this replica makes no changes", fix);
     }
     policy::check(&config, &mut report);
@@ -43,15 +43,15 @@ pub async fn check(file: &Path) -> Result<ExitCode> {
     }
     report.add(console::check_identity_provider(&config).await);
     for external in &config.external_metrics {
-        let found = format!("of {} at {}, its certificates can be used", external.cluster, external.listen);
+        let found = format!("for {} at {}, the certificates are usable", external.cluster, external.listen);
         certificates("external metrics", &external.tls, &found, "docs/METRICS.md", &mut report);
         if external.allowed_names.is_empty() {
-            let fix = "add the front proxy's name to allowed_names, unless that authority signs nothing else";
+            let fix = "add the front proxy's name to allowed_names, unless the CA signs only that proxy";
             report.warn("external metrics", "every certificate of client_ca_file is accepted", fix);
         }
     }
     if let Some(operations) = &config.operations {
-        let found = format!("webhooks at {}, their certificate can be used", operations.listen);
+        let found = format!("webhooks at {}, the certificate is usable", operations.listen);
         certificates("operations", &operations.tls, &found, "docs/KUBECTL.md", &mut report);
     }
     for git in &config.git {
@@ -74,7 +74,7 @@ pub async fn check(file: &Path) -> Result<ExitCode> {
 
 /// Warns if a proxy is missing from `trusted_proxies`. An https address means that there is a
 /// proxy, because Petrel itself speaks plain HTTP.
-fn proxies(config: &Config, report: &Report) {
+fn proxies(config: &Config, report: &CheckReport) {
     let is_proxied = config.server.public_url.as_ref().is_some_and(|url| url.starts_with("https://"));
     if is_proxied && config.server.trusted_proxies.is_empty() {
         report.warn(
@@ -87,7 +87,7 @@ fn proxies(config: &Config, report: &Report) {
 
 /// Checks that the platform of each room is configured, and that some room gets the most important
 /// notices.
-fn rooms(config: &Config, report: &Report) {
+fn rooms(config: &Config, report: &CheckReport) {
     let is_configured = |platform: &str| match platform {
         "slack" => config.slack.is_some(),
         "discord" => config.discord.is_some(),
@@ -107,7 +107,7 @@ fn rooms(config: &Config, report: &Report) {
                 report.warn(
                     &format!("cluster {}", cluster.name),
                     &format!("no room gets its \"{}\" notices", notice.as_str()),
-                    "add them to `notices` of a [[room]]",
+                    "add this kind to `notices` of a [[room]]",
                 );
             }
         }
@@ -115,12 +115,16 @@ fn rooms(config: &Config, report: &Report) {
 }
 
 /// Checks the healing rules, the webhook intakes, and that some room shows incidents.
-fn healing(config: &Config, report: &mut Report) {
+fn healing(config: &Config, report: &mut CheckReport) {
     let rules = RulesHandle::new(config.heal.rules.clone());
     match (&config.heal.rules, rules.reload()) {
         (None, _) if config.intakes.is_empty() => return,
         (None, _) => {
-            report.warn("rules", "there are none", "add [heal] rules = \"folder\" with *.heal files");
+            report.warn(
+                "rules",
+                "no healing rules are configured",
+                "add [heal] rules = \"folder\" with *.heal files",
+            );
         }
         (Some(folder), Ok(_)) => {
             let rules = rules.current();
@@ -128,7 +132,7 @@ fn healing(config: &Config, report: &mut Report) {
             report.ok("rules", &format!("{folder}, {count} rules, version {version}"));
         }
         (Some(_), Err(error)) => {
-            let fix = "see docs/HEALING.md. Until you correct them, a running Petrel uses the old version";
+            let fix = "see docs/HEALING.md. A running Petrel keeps the old rules until you fix the errors";
             report.error("rules", &error.to_string(), fix);
         }
     }
@@ -154,13 +158,13 @@ fn healing(config: &Config, report: &mut Report) {
             report.warn(
                 &format!("cluster {}", cluster.name),
                 "no room gets its \"incidents\" notices, so Petrel cannot notify anybody",
-                "add them to `notices` of a [[room]]",
+                "add this kind to `notices` of a [[room]]",
             );
         }
     }
 }
 
-fn certificates(what: &str, files: &TlsFiles, found: &str, page: &str, report: &mut Report) {
+fn certificates(what: &str, files: &TlsFiles, found: &str, page: &str, report: &mut CheckReport) {
     match tls(files) {
         Ok(_) => report.ok(what, found),
         Err(error) => {

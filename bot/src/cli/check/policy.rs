@@ -1,17 +1,17 @@
 //! Checks the policy file against the configuration: people with tokens, machines, and readers of
 //! rooms.
 
-use super::report::Report;
+use super::report::CheckReport;
 use crate::{access::guard, config::Config};
 use actions::policy::{Policy, PolicyHandle};
 use jiff::Timestamp;
 use ledger::Actor;
 
-pub fn check(config: &Config, report: &mut Report) {
+pub fn check(config: &Config, report: &mut CheckReport) {
     let policy = match PolicyHandle::load(&config.policy) {
         Ok(handle) => handle.current(),
         Err(error) => {
-            let fix = "see docs/POLICY.md. Until you correct it, a running Petrel uses the old version";
+            let fix = "see docs/POLICY.md. A running Petrel keeps the old policy until you fix the errors";
             return report.error("policy", &error.to_string(), fix);
         }
     };
@@ -25,7 +25,7 @@ pub fn check(config: &Config, report: &mut Report) {
     readers(config, &policy, report);
 }
 
-fn tokens(config: &Config, policy: &Policy, report: &Report) {
+fn tokens(config: &Config, policy: &Policy, report: &CheckReport) {
     let console = config.people.iter().map(|person| format!("console:{}", person.person));
     let api = config.api.iter().map(|token| format!("api:{}", token.name));
     let agents = config.agents.iter().map(|agent| format!("agent:{}", agent.name));
@@ -39,7 +39,7 @@ fn tokens(config: &Config, policy: &Policy, report: &Report) {
 }
 
 /// Checks that the policy contains the machine identities that Petrel itself uses for requests.
-fn machines(config: &Config, policy: &Policy, report: &Report) {
+fn machines(config: &Config, policy: &Policy, report: &CheckReport) {
     let mut needed: Vec<(&str, &str)> = Vec::new();
     if config.heal.rules.is_some() || !config.intakes.is_empty() {
         needed.push(("alert:*", "healing rules cannot make requests"));
@@ -67,15 +67,15 @@ fn machines(config: &Config, policy: &Policy, report: &Report) {
 }
 
 /// Checks that the people in each room may read the cards that Petrel shows there.
-fn readers(config: &Config, policy: &Policy, report: &Report) {
+fn readers(config: &Config, policy: &Policy, report: &CheckReport) {
     for room in &config.rooms {
         let what = format!("room {}", room.place);
         let readers = policy.readers(room.groups.as_ref());
         if readers.is_empty() {
             report.warn(
                 &what,
-                "nobody in the policy file belongs to its groups, so it shows no answers",
-                "correct `groups`, or add people to them",
+                "nobody in the policy file belongs to the room's groups, so the room shows no answers",
+                "correct `groups`, or add people to these groups",
             );
         }
         // Skip the console, which checks the permissions of each reader.

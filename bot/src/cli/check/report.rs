@@ -1,19 +1,19 @@
 //! The lines that `petrel check` prints.
 
-use crate::interfaces::check::Checked;
+use crate::interfaces::check::CheckLine;
 
 /// Prints one line for each result, and counts errors.
 #[derive(Default)]
-pub struct Report {
+pub struct CheckReport {
     pub errors: u32,
 }
 
-impl Report {
+impl CheckReport {
     pub fn ok(&self, what: &str, text: &str) {
         println!("ok    {what}: {text}");
     }
 
-    /// Reports a working part with a possible disadvantage. `fix` says what to do.
+    /// Reports a warning: the part works, but may cause problems. `fix` says what to do.
     pub fn warn(&self, what: &str, text: &str, fix: &str) {
         println!("warn  {what}: {text}; {fix}");
     }
@@ -24,12 +24,12 @@ impl Report {
         println!("ERROR {what}: {text}; {fix}");
     }
 
-    pub fn add(&mut self, lines: Vec<Checked>) {
+    pub fn add(&mut self, lines: Vec<CheckLine>) {
         for line in lines {
             match line {
-                Checked::Good { what, text } => self.ok(&what, &text),
-                Checked::Warning { what, text, fix } => self.warn(&what, &text, &fix),
-                Checked::Bad { what, text, fix } => self.error(&what, &text, &fix),
+                CheckLine::Good { what, text } => self.ok(&what, &text),
+                CheckLine::Warning { what, text, fix } => self.warn(&what, &text, &fix),
+                CheckLine::Bad { what, text, fix } => self.error(&what, &text, &fix),
             }
         }
     }

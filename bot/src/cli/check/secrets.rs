@@ -1,6 +1,6 @@
 //! Finds files with secrets that every user of this machine can read.
 
-use super::report::Report;
+use super::report::CheckReport;
 use crate::config::{Config, DatabaseSource};
 use actions::secret::hide;
 use secrecy::ExposeSecret;
@@ -9,11 +9,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-pub fn check(config: &Config, report: &Report) {
+pub fn check(config: &Config, report: &CheckReport) {
     for file in files(config).into_iter().filter(|file| is_readable_by_all(file)) {
         report.warn(
             &format!("file {}", file.display()),
-            "every user of this machine can read the secret in it",
+            "every user of this machine can read the secret in this file",
             &format!("chmod o-r {}", file.display()),
         );
     }

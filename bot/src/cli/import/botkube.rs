@@ -18,10 +18,10 @@ const READS: [&str; 3] = ["get", "list", "watch"];
 pub fn translate(text: &str) -> Result<Translated, String> {
     let from: Value = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
     if !from["communications"].is_object() {
-        return Err("it has no `communications`, so it is not a configuration of Botkube 1.x".into());
+        return Err("the file has no `communications`, so it is not a Botkube 1.x configuration".into());
     }
     let mut to_do = vec![
-        "Add the people to policy.toml. Botkube knows only channels, and Petrel decides about people."
+        "Add the people to policy.toml. Botkube gives rights to channels, but Petrel gives them to people."
             .to_string(),
     ];
     let cluster = name(from["settings"]["clusterName"].as_str().unwrap_or_default());
@@ -94,7 +94,7 @@ pub fn translate(text: &str) -> Result<Translated, String> {
 
 /// An enabled Botkube source or executor.
 struct Plugin<'a> {
-    /// The name that channels use for the plugin.
+    /// The name by which channels refer to the plugin.
     alias: &'a str,
     /// The short name, such as `kubectl` for `botkube/kubectl@v1`.
     name: &'a str,
@@ -140,7 +140,7 @@ fn room(is_slack: bool, channel: &Value, to_do: &mut Vec<String>) -> Value {
         true => (format!("slack:WORKSPACE:{id}"), "the ids of the workspace and the channel"),
         false => (format!("discord:SERVER:{id}"), "the id of the server"),
     };
-    to_do.push(format!("In petrel.toml, write {what} into the place {place}, which is {called}."));
+    to_do.push(format!("In petrel.toml, put {what} into the place {place} (channel {called})."));
     json!({ "place": place })
 }
 
@@ -267,7 +267,7 @@ communications:
             "platform teams",
             "the actions logs:",
             "Aliases",
-            "which is ops-eu",
+            "(channel ops-eu)",
         ] {
             assert!(to_do.contains(words), "{words}: {to_do}");
         }

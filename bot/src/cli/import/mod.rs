@@ -17,7 +17,7 @@ pub enum Import {
 pub struct Botkube {
     /// The YAML file
     config: PathBuf,
-    /// The folder for the new files; existing ones are kept
+    /// The folder for the new files; existing files are not overwritten
     #[arg(long, default_value = ".")]
     out: PathBuf,
 }

@@ -7,7 +7,7 @@ mod test;
 use actions::secret::hide;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
-use patrol::agent::{Address, Options, Rules, run};
+use patrol::agent::{Address, AgentOptions, RuleOrigin, run};
 use rules::RuleFolder;
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 use std::{
@@ -20,19 +20,19 @@ use std::{
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct Patrol {
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<PatrolCommand>,
     #[command(flatten)]
-    agent: Agent,
+    agent: AgentArgs,
 }
 
 #[derive(Subcommand)]
-enum Command {
+enum PatrolCommand {
     /// Show what log rules find in an existing log; fails if they find nothing
     Test(test::Test),
 }
 
 #[derive(Args)]
-struct Agent {
+struct AgentArgs {
     /// The URL for findings, https://petrel.example.org/hook/patrol/NAME [default: print findings]
     #[arg(long, env = "PETREL_PATROL_URL", requires = "token_file")]
     url: Option<String>,
@@ -65,13 +65,13 @@ struct Agent {
 impl Patrol {
     pub fn run(self) -> Result<ExitCode> {
         match self.command {
-            Some(Command::Test(test)) => test.run(),
+            Some(PatrolCommand::Test(test)) => test.run(),
             None => self.agent.run(),
         }
     }
 }
 
-impl Agent {
+impl AgentArgs {
     fn run(self) -> Result<ExitCode> {
         without_huge_pages();
         if self.containers.is_none() && self.files.is_empty() && !self.journal && !self.stdin {
@@ -90,13 +90,13 @@ impl Agent {
         let rules = match self.rules {
             Some(folder) => {
                 let mut folder = RuleFolder::open(folder)?;
-                Rules::Own(Box::new(move || folder.changed()))
+                RuleOrigin::Own(Box::new(move || folder.changed()))
             }
-            None => Rules::Petrel,
+            None => RuleOrigin::Petrel,
         };
         let host =
             || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_string();
-        let options = Options {
+        let options = AgentOptions {
             node: self.node.unwrap_or_else(host),
             state: self.state,
             containers: self.containers,

@@ -16,8 +16,8 @@ use std::{
 
 pub struct RuleFolder {
     path: PathBuf,
-    /// The files of the last check. The agent loads only files that are the same in two checks, so
-    /// that it never loads a half-written file.
+    /// The files as the last check read them. The agent loads files only if two checks in a row
+    /// read the same content, so that it never loads a half-written file.
     seen: Result<Vec<RuleFile>, String>,
     /// The files of the last attempt to load rules.
     tried: Result<Vec<RuleFile>, String>,

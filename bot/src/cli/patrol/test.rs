@@ -6,9 +6,9 @@ use actions::secret::hide;
 use anyhow::{Context, Result};
 use clap::Args;
 use jiff::Timestamp;
-use patrol::engine::{AfterInput, Engine, Framing, Input, LONGEST, Log, Rules};
+use patrol::engine::{AfterInput, Engine, Framing, LONGEST, Log, ReadChunk, Rules};
 use patrol::report::Finding;
-use patrol::rule::{Rule, Source};
+use patrol::rule::{LogSource, Rule};
 use std::{collections::BTreeMap, fs::File, io::Read, path::PathBuf, process::ExitCode, sync::Arc};
 
 #[derive(Args)]
@@ -32,7 +32,7 @@ impl Test {
             ),
         };
         let mut engine = Engine::new(rules.clone(), hide);
-        let mut log = Log::new("test", Source::new(), Default::default(), Timestamp::MIN);
+        let mut log = Log::new("test", LogSource::new(), Default::default(), Timestamp::MIN);
         let mut findings: BTreeMap<String, u64> = BTreeMap::new();
         let (mut rest, mut chunk, mut offset, mut found) = (Vec::new(), vec![0; 4 * LONGEST], 0, Vec::new());
         let mut next = AfterInput::More;
@@ -41,7 +41,7 @@ impl Test {
             rest.extend_from_slice(&chunk[..length]);
             next = if length == 0 { AfterInput::End } else { AfterInput::More };
             let framing = Framing::of(&rest);
-            let input = Input { bytes: &rest, framing, file: 0, offset, next, now: Timestamp::now() };
+            let input = ReadChunk { bytes: &rest, framing, file: 0, offset, next, now: Timestamp::now() };
             let done = engine.read(&mut log, input, &mut found);
             rest.drain(..done);
             offset += done as u64;

@@ -66,7 +66,7 @@ pub fn label(text: &str) -> Result<String, String> {
 
 pub fn requests() -> Vec<Arg> {
     vec![
-        flag("all", "Include those that have ended"),
+        flag("all", "Include requests that have ended"),
         option("state", "STATE", "Only in this state; can be repeated")
             .value_parser(RequestState::ALL.map(RequestState::as_str))
             .action(ArgAction::Append)
@@ -75,7 +75,7 @@ pub fn requests() -> Vec<Arg> {
         option("action", "ACTION", "Only this action"),
         option("by", "PERSON", "Only requests by this person; `me` for your own"),
         option("text", "WORDS", "Only requests with this text in command, summary, note or reason"),
-        option("limit", "N", "The most requests to list")
+        option("limit", "N", "Maximum number of requests to list")
             .value_parser(value_parser!(u32).range(1..=100))
             .default_value("20"),
     ]

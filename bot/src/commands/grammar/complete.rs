@@ -1,6 +1,6 @@
 //! Suggests words that fit at the cursor.
 
-use super::Context;
+use super::ParseContext;
 use super::arguments::{CLUSTER, NAMESPACE};
 use super::split::split;
 use super::tree::{entries, named, tree};
@@ -8,7 +8,7 @@ use actions::{catalogue::action, cluster::by_word};
 use clap::{Arg, ArgAction};
 
 #[derive(Clone, Debug, Default)]
-pub struct Names {
+pub struct CompletionNames {
     pub namespaces: Vec<String>,
     /// Targets such as `deploy/checkout`. Objects in another place include the missing options, as
     /// in `deploy/checkout -n shop -c staging`.
@@ -20,7 +20,12 @@ const KINDS: [&str; 7] = ["deploy/", "sts/", "ds/", "pod/", "job/", "cj/", "node
 const MOST: usize = 20;
 
 /// Returns completions for the word that ends at the byte offset `cursor`, best first.
-pub fn complete(text: &str, cursor: usize, context: &Context<'_>, names: &Names) -> Vec<String> {
+pub fn complete(
+    text: &str,
+    cursor: usize,
+    context: &ParseContext<'_>,
+    names: &CompletionNames,
+) -> Vec<String> {
     let before = &text[..text.floor_char_boundary(cursor.min(text.len()))];
     let Ok(mut words) = split(before) else { return Vec::new() };
     let current = match before.chars().next_back() {
@@ -60,8 +65,8 @@ fn of_command(
     command: &clap::Command,
     words: &[&str],
     current: &str,
-    context: &Context<'_>,
-    names: &Names,
+    context: &ParseContext<'_>,
+    names: &CompletionNames,
 ) -> Vec<String> {
     let takes_value = |arg: &&Arg| matches!(arg.get_action(), ArgAction::Set | ArgAction::Append);
     let option = |word: &str| {
@@ -103,7 +108,12 @@ fn of_command(
     }
 }
 
-fn values(arg: &Arg, command: &clap::Command, context: &Context<'_>, names: &Names) -> Vec<String> {
+fn values(
+    arg: &Arg,
+    command: &clap::Command,
+    context: &ParseContext<'_>,
+    names: &CompletionNames,
+) -> Vec<String> {
     let kinds = action(command.get_name()).map(|action| action.definition().targets.kinds);
     let fits = |target: &String| {
         let word = target.split('/').next().unwrap_or_default();

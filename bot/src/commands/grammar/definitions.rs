@@ -5,21 +5,21 @@ use super::{
         CLUSTER, NAMESPACE, anywhere, at, duration, id, incident_id, label, release_name, request_id,
         requests, target, why,
     },
-    own::{ABOUT, DECIDE, Definition, HEAL, LOOK, OwnCommand},
+    own::{ABOUT, DECIDE, HEAL, LOOK, OwnCommand, OwnDefinition},
 };
 use actions::query::{flag, option};
 use clap::{Arg, ArgAction, value_parser};
 
 impl OwnCommand {
-    pub(super) fn definition(self) -> Definition {
+    pub(super) fn definition(self) -> OwnDefinition {
         match self {
-            OwnCommand::Clusters => Definition {
+            OwnCommand::Clusters => OwnDefinition {
                 name: "clusters",
                 about: "List clusters with version, nodes and latency",
                 example: "clusters",
                 ..LOOK
             },
-            OwnCommand::Find => Definition {
+            OwnCommand::Find => OwnDefinition {
                 name: "find",
                 about: "Find objects in all clusters by name, image or label",
                 arguments: || {
@@ -34,7 +34,7 @@ impl OwnCommand {
                 example: "find image=log4j:2.14",
                 ..LOOK
             },
-            OwnCommand::Owner => Definition {
+            OwnCommand::Owner => OwnDefinition {
                 name: "owner",
                 about: "Show who is responsible for an object, which tool manages it, and who changed it last",
                 arguments: || vec![target()],
@@ -42,7 +42,7 @@ impl OwnCommand {
                 wants_target: true,
                 ..LOOK
             },
-            OwnCommand::Volumes => Definition {
+            OwnCommand::Volumes => OwnDefinition {
                 name: "volumes",
                 about: "List volumes with their users and costs, or only those that nothing uses",
                 arguments: || {
@@ -52,7 +52,7 @@ impl OwnCommand {
                 example: "volumes --orphaned -c prod-eu",
                 ..LOOK
             },
-            OwnCommand::Cost => Definition {
+            OwnCommand::Cost => OwnDefinition {
                 name: "cost",
                 about: "Compare what workloads request and need, and show the largest savings",
                 arguments: || {
@@ -65,21 +65,21 @@ impl OwnCommand {
                 example: "cost --by team -c prod-eu",
                 ..LOOK
             },
-            OwnCommand::Requests => Definition {
+            OwnCommand::Requests => OwnDefinition {
                 name: "requests",
                 about: "List open requests, newest first",
                 arguments: requests,
                 example: "requests --by me --state failed --cluster prod-eu",
                 ..LOOK
             },
-            OwnCommand::Request => Definition {
+            OwnCommand::Request => OwnDefinition {
                 name: "request",
                 about: "Show a request: plan, votes, steps and result",
                 arguments: || vec![request_id()],
                 example: "request 1f3c9a2b",
                 ..LOOK
             },
-            OwnCommand::History => Definition {
+            OwnCommand::History => OwnDefinition {
                 name: "history",
                 about: "List all requests for a workload, newest first",
                 arguments: || vec![target()],
@@ -87,7 +87,7 @@ impl OwnCommand {
                 wants_target: true,
                 ..LOOK
             },
-            OwnCommand::Inspect => Definition {
+            OwnCommand::Inspect => OwnDefinition {
                 name: "inspect",
                 about: "Look for trouble in a cluster: certificates, quotas, images, limits and more",
                 arguments: || {
@@ -102,7 +102,7 @@ impl OwnCommand {
                 example: "inspect prod-eu --only certificates",
                 ..LOOK
             },
-            OwnCommand::InspectAccept => Definition {
+            OwnCommand::InspectAccept => OwnDefinition {
                 name: "inspect-accept",
                 about: "Accept a finding for a while; it is hidden and causes no incident",
                 arguments: || {
@@ -120,7 +120,7 @@ impl OwnCommand {
                 is_private: true,
                 ..HEAL
             },
-            OwnCommand::Timeline => Definition {
+            OwnCommand::Timeline => OwnDefinition {
                 name: "timeline",
                 about: "Show what happened to a workload, node or namespace: changes, incidents, events",
                 arguments: || {
@@ -135,14 +135,14 @@ impl OwnCommand {
                 wants_target: true,
                 ..LOOK
             },
-            OwnCommand::Calendar => Definition {
+            OwnCommand::Calendar => OwnDefinition {
                 name: "calendar",
                 about: "List planned changes, schedules, freezes and maintenance",
                 arguments: || vec![option(CLUSTER, "CLUSTER", "Only on this cluster").short('c')],
                 example: "calendar -c prod-eu",
                 ..LOOK
             },
-            OwnCommand::Versions => Definition {
+            OwnCommand::Versions => OwnDefinition {
                 name: "versions",
                 about: "List the versions of an object's configuration, or compare two of them",
                 arguments: || {
@@ -152,14 +152,14 @@ impl OwnCommand {
                     vec![
                         target(),
                         number("version", "VERSION").help("Show what changed in this version"),
-                        number("other", "OTHER").help("Compare the version with this one"),
+                        number("other", "OTHER").help("A second version to compare with"),
                     ]
                 },
                 example: "versions deploy/checkout 12 14 -n shop -c prod-eu",
                 wants_target: true,
                 ..LOOK
             },
-            OwnCommand::Drift => Definition {
+            OwnCommand::Drift => OwnDefinition {
                 name: "drift",
                 about: "List objects that differ from the last version that people approved",
                 arguments: || {
@@ -172,7 +172,7 @@ impl OwnCommand {
                 example: "drift -c prod-eu",
                 ..LOOK
             },
-            OwnCommand::DriftAccept => Definition {
+            OwnCommand::DriftAccept => OwnDefinition {
                 name: "drift-accept",
                 about: "Accept the current configuration of an object, so that `drift` compares with it",
                 arguments: || vec![target()],
@@ -181,16 +181,16 @@ impl OwnCommand {
                 is_private: false,
                 ..DECIDE
             },
-            OwnCommand::Objectives => Definition {
+            OwnCommand::Objectives => OwnDefinition {
                 name: "objectives",
                 about: "List the objectives of services, and what is left of their error budgets",
                 arguments: anywhere,
                 example: "objectives -n shop",
                 ..LOOK
             },
-            OwnCommand::Patterns => Definition {
+            OwnCommand::Patterns => OwnDefinition {
                 name: "logs-patterns",
-                about: "Count the log messages of a workload, and mark those that its last release wrote first",
+                about: "Count the log messages of a workload, and mark the new messages of its last release",
                 arguments: || {
                     vec![
                         target(),
@@ -206,14 +206,14 @@ impl OwnCommand {
                 wants_target: true,
                 ..LOOK
             },
-            OwnCommand::Releases => Definition {
+            OwnCommand::Releases => OwnDefinition {
                 name: "releases",
                 about: "List Helm releases on all clusters",
                 arguments: anywhere,
                 example: "releases -n shop",
                 ..LOOK
             },
-            OwnCommand::Release => Definition {
+            OwnCommand::Release => OwnDefinition {
                 name: "release",
                 about: "Show a Helm release: history, values, notes and health, or where it is installed",
                 arguments: || {
@@ -224,7 +224,7 @@ impl OwnCommand {
                 example: "release checkout -c prod-eu",
                 ..LOOK
             },
-            OwnCommand::Approve => Definition {
+            OwnCommand::Approve => OwnDefinition {
                 name: "approve",
                 about: "Approve a request with its current plan",
                 arguments: || {
@@ -239,71 +239,71 @@ impl OwnCommand {
                 example: "approve 1f3c9a2b prod-eu",
                 ..DECIDE
             },
-            OwnCommand::Deny => Definition {
+            OwnCommand::Deny => OwnDefinition {
                 name: "deny",
                 about: "Deny a request; one denial is enough",
                 arguments: || vec![request_id(), why().required(true)],
                 example: "deny 1f3c9a2b --why \"not during the sale\"",
                 ..DECIDE
             },
-            OwnCommand::Cancel => Definition {
+            OwnCommand::Cancel => OwnDefinition {
                 name: "cancel",
                 about: "Cancel a request; a running one stops at the next safe point",
                 arguments: || vec![request_id(), why()],
                 example: "cancel 1f3c9a2b --why \"wrong service\"",
                 ..DECIDE
             },
-            OwnCommand::HandBack => Definition {
+            OwnCommand::HandBack => OwnDefinition {
                 name: "hand-back",
                 about: "Undo a temporary change now, before its end",
                 arguments: || vec![request_id(), why()],
                 example: "hand-back 1f3c9a2b",
                 ..DECIDE
             },
-            OwnCommand::PullRequest => Definition {
+            OwnCommand::PullRequest => OwnDefinition {
                 name: "pull-request",
-                about: "Open a pull request that makes the change of a request in its manifests",
+                about: "Open a pull request that adds a request's change to the manifests in Git",
                 arguments: || vec![request_id()],
                 example: "pull-request 1f3c9a2b",
                 ..DECIDE
             },
-            OwnCommand::Retry => Definition {
+            OwnCommand::Retry => OwnDefinition {
                 name: "retry",
-                about: "Try the failed step of a running request again, or continue a paused one",
+                about: "Retry the failed step of a running request, or continue a paused request",
                 arguments: || vec![request_id()],
                 example: "retry 1f3c9a2b",
                 ..DECIDE
             },
-            OwnCommand::Skip => Definition {
+            OwnCommand::Skip => OwnDefinition {
                 name: "skip",
                 about: "Continue a running request without the step that failed",
                 arguments: || vec![request_id(), why().required(true)],
                 example: "skip 1f3c9a2b --why \"the node is gone\"",
                 ..DECIDE
             },
-            OwnCommand::Undo => Definition {
+            OwnCommand::Undo => OwnDefinition {
                 name: "undo",
                 about: "Undo what a running request has changed, after one of its steps failed",
                 arguments: || vec![request_id(), why()],
                 example: "undo 1f3c9a2b",
                 ..DECIDE
             },
-            OwnCommand::Waiting => Definition {
+            OwnCommand::Waiting => OwnDefinition {
                 name: "waiting",
                 about: "List requests that need your approval, and your own open requests",
                 example: "waiting",
                 is_private: true,
                 ..ABOUT
             },
-            OwnCommand::Incidents => Definition {
+            OwnCommand::Incidents => OwnDefinition {
                 name: "incidents",
                 about: "List open incidents, newest first, and blocked rules",
-                arguments: || vec![flag("all", "Include those that have ended")],
+                arguments: || vec![flag("all", "Include incidents that have ended")],
                 example: "incidents --all",
                 reads: true,
                 ..HEAL
             },
-            OwnCommand::Incident => Definition {
+            OwnCommand::Incident => OwnDefinition {
                 name: "incident",
                 about: "Show an incident: what, where, since when, and attempts to heal it",
                 arguments: || vec![incident_id()],
@@ -311,7 +311,7 @@ impl OwnCommand {
                 reads: true,
                 ..HEAL
             },
-            OwnCommand::Why => Definition {
+            OwnCommand::Why => OwnDefinition {
                 name: "why",
                 about: "Let a language model look for the cause of an incident",
                 arguments: || vec![incident_id()],
@@ -319,15 +319,15 @@ impl OwnCommand {
                 is_private: true,
                 ..HEAL
             },
-            OwnCommand::Take => Definition {
+            OwnCommand::Take => OwnDefinition {
                 name: "take",
                 about: "Take over an incident; rules leave it alone until you hand it back",
-                arguments: || vec![incident_id(), flag("back", "Hand it back")],
+                arguments: || vec![incident_id(), flag("back", "Hand the incident back to the rules")],
                 example: "take 1f3c9a2b",
                 is_private: true,
                 ..HEAL
             },
-            OwnCommand::Silence => Definition {
+            OwnCommand::Silence => OwnDefinition {
                 name: "silence",
                 about: "Stop requests and notifications about an incident and its target for a while",
                 arguments: || {
@@ -345,9 +345,9 @@ impl OwnCommand {
                 is_private: true,
                 ..HEAL
             },
-            OwnCommand::Maintenance => Definition {
+            OwnCommand::Maintenance => OwnDefinition {
                 name: "maintenance",
-                about: "Pause healing and calls for a cluster or a namespace, now or later",
+                about: "Pause healing and paging for a cluster or a namespace, now or later",
                 arguments: || {
                     vec![
                         Arg::new("lasts")
@@ -360,21 +360,21 @@ impl OwnCommand {
                             .value_parser(label),
                         option(CLUSTER, "CLUSTER", "The cluster").short('c').required(true),
                         at().help("Begin later: \"Sun 02:00\", 02:00, \"2026-12-27 02:00\", \"in 2h\""),
-                        flag("end", "End it now, or cancel it"),
+                        flag("end", "End the maintenance now, or cancel it if it has not begun"),
                         why().required_unless_present("end"),
                     ]
                 },
                 example: "maintenance 2h --at \"Sun 02:00\" -c prod-eu --why \"database upgrade\"",
                 ..HEAL
             },
-            OwnCommand::Unblock => Definition {
+            OwnCommand::Unblock => OwnDefinition {
                 name: "unblock",
                 about: "Unblock rules that were blocked because they did not heal an incident",
                 arguments: || vec![incident_id(), option("rule", "RULE", "Only this rule")],
                 example: "unblock 1f3c9a2b --rule \"checkout crash loop\"",
                 ..HEAL
             },
-            OwnCommand::Stats => Definition {
+            OwnCommand::Stats => OwnDefinition {
                 name: "stats",
                 about: "Show how incidents ended, and how often and how fast each rule healed",
                 arguments: || {
@@ -388,14 +388,14 @@ impl OwnCommand {
                 reads: true,
                 ..HEAL
             },
-            OwnCommand::OnCall => Definition {
+            OwnCommand::OnCall => OwnDefinition {
                 name: "on-call",
                 about: "Show who is on call now and next",
                 example: "on-call",
                 reads: true,
                 ..ABOUT
             },
-            OwnCommand::WhoAmI => Definition {
+            OwnCommand::WhoAmI => OwnDefinition {
                 name: "whoami",
                 about: "Show your name in Petrel and your groups",
                 example: "whoami",
@@ -403,7 +403,7 @@ impl OwnCommand {
                 is_private: true,
                 ..ABOUT
             },
-            OwnCommand::People => Definition {
+            OwnCommand::People => OwnDefinition {
                 name: "people",
                 about: "List your identities, link one from another chat, or remove one",
                 arguments: || {
@@ -423,7 +423,7 @@ impl OwnCommand {
                 is_private: true,
                 ..ABOUT
             },
-            OwnCommand::Help => Definition {
+            OwnCommand::Help => OwnDefinition {
                 name: "help",
                 about: "List all commands, or explain one",
                 arguments: || vec![Arg::new("command").value_name("COMMAND").help("The name of a command")],

@@ -87,8 +87,8 @@ pub fn line(command: &str, values: &BTreeMap<String, String>) -> Option<String> 
         let Some(long) = arg.get_long() else {
             let takes_several = arg.get_num_args().is_some_and(|count| count.max_values() > 1);
             let is_like_option = value.starts_with('-') && value.parse::<f64>().is_err();
-            // Positional values keep their order: if one needs `--`, all later values follow it
-            // there.
+            // Keep positional values in order: once a value goes after `--`, all later values do
+            // too.
             let list = if is_like_option || !last.is_empty() { &mut last } else { &mut words };
             match takes_several {
                 true => list.extend(value.split_whitespace().map(String::from)),
@@ -129,7 +129,7 @@ fn default(arg: &Arg) -> String {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::{Context, parse, split::split, tree::entries, tree::example},
+        super::{ParseContext, parse, split::split, tree::entries, tree::example},
         *,
     };
     use clap::parser::ValueSource;
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn a_form_makes_the_same_command_as_typing() {
         let clusters = ["prod-eu", "staging"].map(String::from);
-        let context = Context { clusters: &clusters, ..Context::default() };
+        let context = ParseContext { clusters: &clusters, ..ParseContext::default() };
         let canonical = |line: &str| match parse(line, &context) {
             Ok(line) => line.canonical().to_string(),
             Err(card) => panic!("{line}: {card:?}"),

@@ -98,20 +98,22 @@ pub fn translate(words: &[Word]) -> Option<Vec<String>> {
     (texts != typed).then_some(texts)
 }
 
-/// Explains a habit from shells or chats for which Petrel has no command.
+/// Returns advice for input that Petrel does not support, such as pipes, `ssh` or @mentions.
 pub fn advice(words: &[Word]) -> Option<&'static str> {
     if words.iter().any(|word| word.text == "|") {
-        return Some("Petrel has no pipes. `find TEXT` searches objects, and `events --text` events.");
+        return Some(
+            "Petrel has no pipes. `find TEXT` searches objects, and `events --text` searches events.",
+        );
     }
     match words.iter().map(|word| word.text.as_str()).find(|text| !is_kubectl(text))? {
         "use" | "config" | "kubectx" | "kubens" => {
-            Some("There is nothing to switch: name cluster and namespace with `-c` and `-n`.")
+            Some("Petrel has no current context. Name the cluster and namespace with `-c` and `-n`.")
         }
         "exec" | "ssh" | "debug" | "attach" => {
             Some("Petrel opens no shell. `logs` and `describe` show what a pod does.")
         }
         text if text.starts_with('@') => {
-            Some("Petrel reads only commands. Approvers see waiting requests below “Needs you”.")
+            Some("Petrel reads only commands. Approvers find waiting requests under “Needs you”.")
         }
         _ => None,
     }

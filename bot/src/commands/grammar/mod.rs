@@ -15,7 +15,7 @@ mod tree;
 mod wrong;
 
 pub(crate) use arguments::{AT, CLUSTER, NAMESPACE, WHY};
-pub use complete::{Names, complete};
+pub use complete::{CompletionNames, complete};
 pub use form::{Field, Takes, fields, line};
 pub use moved::{moved, object};
 pub use own::{OwnCommand, of_button};
@@ -37,7 +37,7 @@ use tree::{CommandEntry, entry, joined, named, tree};
 use wrong::{Lacks, Wrong};
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Context<'a> {
+pub struct ParseContext<'a> {
     /// The clusters that the person may see. Error messages and completion use them.
     pub clusters: &'a [String],
     /// Clusters that the person may not see in lists. The parser accepts their names, so that
@@ -117,7 +117,7 @@ impl OwnLine {
 const MOST_CORRECTIONS: u8 = 5;
 
 /// Parses a command. The error is a card that points at the wrong word.
-pub fn parse(text: &str, context: &Context<'_>) -> Result<Line, Box<Card>> {
+pub fn parse(text: &str, context: &ParseContext<'_>) -> Result<Line, Box<Card>> {
     let (text, file) = attached(text);
     let words = split(text).map_err(|error| Box::new(wrong::unreadable(text, &error)))?;
     let words = habit::accept(words);
@@ -125,7 +125,8 @@ pub fn parse(text: &str, context: &Context<'_>) -> Result<Line, Box<Card>> {
         Box::new(match failed {
             ParseFailure::Help(topic) => command_help(topic.as_deref()),
             ParseFailure::Wrong(wrong) => {
-                // Suggest no corrected command as a button, because a button cannot send the file.
+                // Do not offer the corrected command as a button, because a button cannot send the
+                // file.
                 let instead = match file {
                     None => instead(&wrong, text, context, MOST_CORRECTIONS),
                     Some(_) => None,
@@ -137,7 +138,7 @@ pub fn parse(text: &str, context: &Context<'_>) -> Result<Line, Box<Card>> {
 }
 
 /// Returns a button with the corrected command, if all its mistakes can be corrected.
-fn instead(wrong: &Wrong, line: &str, context: &Context<'_>, left: u8) -> Option<Button> {
+fn instead(wrong: &Wrong, line: &str, context: &ParseContext<'_>, left: u8) -> Option<Button> {
     let Some(texts) = wrong.corrected.as_ref().filter(|_| left > 0) else {
         let is_corrected = left < MOST_CORRECTIONS;
         return match wrong.lacks? {
@@ -198,7 +199,7 @@ impl From<Wrong> for ParseFailure {
     }
 }
 
-fn understand(words: &[Word], file: Option<&str>, context: &Context<'_>) -> Result<Line, ParseFailure> {
+fn understand(words: &[Word], file: Option<&str>, context: &ParseContext<'_>) -> Result<Line, ParseFailure> {
     let mut texts: Vec<String> = words.iter().map(|word| word.text.clone()).collect();
     match texts.first_mut() {
         // Phone keyboards capitalize the first letter.
@@ -266,7 +267,7 @@ fn ask(
     break_glass: bool,
     words: &[Word],
     file: Option<&str>,
-    context: &Context<'_>,
+    context: &ParseContext<'_>,
 ) -> Result<AskLine, Wrong> {
     let name = words.iter().position(|word| word.text.eq_ignore_ascii_case(action.name()));
     let target = name.map(|name| name + 1);
@@ -303,7 +304,7 @@ fn ask(
 
 /// Returns the cluster of a command. Its name must match exactly, so that a typing error never
 /// reaches another cluster.
-fn cluster(matches: &ArgMatches, words: &[Word], context: &Context<'_>) -> Result<String, Wrong> {
+fn cluster(matches: &ArgMatches, words: &[Word], context: &ParseContext<'_>) -> Result<String, Wrong> {
     let typed = matches.get_one::<String>(CLUSTER);
     let name = match (typed, context.cluster) {
         (Some(name), _) => name.as_str(),
@@ -326,12 +327,12 @@ fn cluster(matches: &ArgMatches, words: &[Word], context: &Context<'_>) -> Resul
     })
 }
 
-fn known(context: &Context<'_>) -> String {
+fn known(context: &ParseContext<'_>) -> String {
     if context.clusters.is_empty() { "none that you may see".into() } else { context.clusters.join(", ") }
 }
 
 /// Returns the namespace of a target. `None` for kinds without a namespace, such as a node.
-fn place_of(kind: &str, matches: &ArgMatches, context: &Context<'_>) -> Result<Option<String>, Wrong> {
+fn place_of(kind: &str, matches: &ArgMatches, context: &ParseContext<'_>) -> Result<Option<String>, Wrong> {
     if by_word(&kind.to_ascii_lowercase()).is_some_and(|kind| !kind.namespaced) {
         return Ok(None);
     }
@@ -339,7 +340,7 @@ fn place_of(kind: &str, matches: &ArgMatches, context: &Context<'_>) -> Result<O
     namespace(matches, context).ok_or_else(missing).map(Some)
 }
 
-fn namespace(matches: &ArgMatches, context: &Context<'_>) -> Option<String> {
+fn namespace(matches: &ArgMatches, context: &ParseContext<'_>) -> Option<String> {
     matches.get_one::<String>(NAMESPACE).cloned().or_else(|| context.namespace.map(str::to_string))
 }
 

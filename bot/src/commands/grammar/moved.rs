@@ -1,4 +1,5 @@
-//! Finds the object in a command, and replaces it by an object in another place.
+//! Finds the object that a command names, and replaces it with an object in another namespace or
+//! cluster.
 
 use super::split::{join, split};
 use super::tree::BREAK_GLASS;

@@ -22,7 +22,7 @@ commands! {
     Silence, Maintenance, Unblock, Stats, OnCall, WhoAmI, People, Help,
 }
 
-pub(super) struct Definition {
+pub(super) struct OwnDefinition {
     pub name: &'static str,
     /// The heading of the command in `help`.
     pub group: &'static str,
@@ -40,7 +40,7 @@ pub(super) struct Definition {
 }
 
 /// Defaults for commands that answer questions about clusters and requests.
-pub(super) const LOOK: Definition = Definition {
+pub(super) const LOOK: OwnDefinition = OwnDefinition {
     name: "",
     group: "Look",
     about: "",
@@ -51,10 +51,11 @@ pub(super) const LOOK: Definition = Definition {
     reads: true,
 };
 /// Defaults for commands that decide about a request.
-pub(super) const DECIDE: Definition = Definition { group: "Decide", is_private: true, reads: false, ..LOOK };
+pub(super) const DECIDE: OwnDefinition =
+    OwnDefinition { group: "Decide", is_private: true, reads: false, ..LOOK };
 /// Defaults for commands about incidents and rules.
-pub(super) const HEAL: Definition = Definition { group: "Heal", reads: false, ..LOOK };
-pub(super) const ABOUT: Definition = Definition { group: "About", ..HEAL };
+pub(super) const HEAL: OwnDefinition = OwnDefinition { group: "Heal", reads: false, ..LOOK };
+pub(super) const ABOUT: OwnDefinition = OwnDefinition { group: "About", ..HEAL };
 
 impl OwnCommand {
     pub fn name(self) -> &'static str {
@@ -79,7 +80,7 @@ impl OwnCommand {
 
     /// Returns the clap command with its arguments, help texts and example.
     pub fn command(self) -> Command {
-        let Definition { name, about, arguments, example, .. } = self.definition();
+        let OwnDefinition { name, about, arguments, example, .. } = self.definition();
         Command::new(name).about(about).args(arguments()).after_help(format!("Example: {example}"))
     }
 }

@@ -22,7 +22,7 @@ pub fn print(
         let late = arg.is_last_set()
             || arg.is_trailing_var_arg_set()
             || values.iter().any(|value| value.starts_with('-'));
-        // Positional values keep their order: if one needs `--`, all later values follow it there.
+        // Keep positional values in order: once a value goes after `--`, all later values do too.
         if late || !after.is_empty() { after.extend(values) } else { before.extend(values) }
     }
     let mut words: Vec<String> = prefix.map(str::to_string).into_iter().collect();

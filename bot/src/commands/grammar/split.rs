@@ -1,9 +1,9 @@
 //! Splits a command into words like a shell, but runs no shell and expands nothing (G12). Each word
 //! stores its position, so that an error can point at it.
 //!
-//! Phones and chat programs replace quotes and hyphens. So typographic double quotes count as
-//! quotes, and a dash before a letter as two hyphens. Quotes and backticks around a copied command
-//! are removed. `#` is an ordinary character.
+//! Phones and chat programs replace quotes and hyphens. Typographic double quotes therefore count
+//! as quotes, and a long dash before a letter counts as `--`. Quotes and backticks around a copied
+//! command are removed. `#` is an ordinary character.
 
 pub use actions::catalogue::quote;
 use std::ops::Range;
@@ -21,7 +21,7 @@ pub struct Word {
 
 /// The reason why a text cannot be split into words.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unreadable {
+pub enum SplitError {
     /// The text has more than [`LONGEST`] characters.
     TooLong { chars: usize },
     /// The text contains an invisible character, which could make it look like another command.
@@ -51,13 +51,13 @@ pub fn bare(line: &str) -> &str {
     line
 }
 
-pub fn split(line: &str) -> Result<Vec<Word>, Unreadable> {
+pub fn split(line: &str) -> Result<Vec<Word>, SplitError> {
     let chars = line.chars().count();
     if chars > LONGEST {
-        return Err(Unreadable::TooLong { chars });
+        return Err(SplitError::TooLong { chars });
     }
     if let Some((at, character)) = line.char_indices().find(|(_, c)| is_invisible(*c)) {
-        return Err(Unreadable::Invisible { at, character });
+        return Err(SplitError::Invisible { at, character });
     }
     let mut words = Vec::new();
     let mut chars = line.char_indices().peekable();
@@ -98,8 +98,8 @@ fn quoted(
     text: &mut String,
     opened_at: usize,
     close: char,
-) -> Result<(), Unreadable> {
-    let unclosed = Unreadable::Unclosed { at: opened_at };
+) -> Result<(), SplitError> {
+    let unclosed = SplitError::Unclosed { at: opened_at };
     while let Some((_, c)) = chars.next() {
         match c {
             c if c == close || (close == '”' && c == '“') => return Ok(()),
@@ -153,10 +153,10 @@ mod tests {
 
     #[test]
     fn errors_show_the_position_of_unclosed_quotes_and_invisible_characters() {
-        assert_eq!(split("a 'b"), Err(Unreadable::Unclosed { at: 2 }));
-        assert_eq!(split("a b\u{202e}c"), Err(Unreadable::Invisible { at: 3, character: '\u{202e}' }));
-        assert_eq!(split("a\nb"), Err(Unreadable::Invisible { at: 1, character: '\n' }));
-        assert_eq!(split(&"x".repeat(4001)), Err(Unreadable::TooLong { chars: 4001 }));
+        assert_eq!(split("a 'b"), Err(SplitError::Unclosed { at: 2 }));
+        assert_eq!(split("a b\u{202e}c"), Err(SplitError::Invisible { at: 3, character: '\u{202e}' }));
+        assert_eq!(split("a\nb"), Err(SplitError::Invisible { at: 1, character: '\n' }));
+        assert_eq!(split(&"x".repeat(4001)), Err(SplitError::TooLong { chars: 4001 }));
     }
 
     proptest! {

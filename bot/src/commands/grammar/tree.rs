@@ -123,8 +123,8 @@ pub fn tree() -> Arc<clap::Command> {
     grammar().tree.clone()
 }
 
-/// Returns the name of a command whose name was typed as two words, such as `kafka scale-out`.
-/// Runbooks cannot replace the second word of an existing command such as `logs`.
+/// Returns the name of a command that was typed as two words, such as `kafka scale-out`. A runbook
+/// never takes over the first argument of an existing command such as `logs`.
 pub fn joined(first: &str, second: &str) -> Option<&'static str> {
     let entries = entries();
     let is_command = entries.iter().any(|entry| entry.name() == first);

@@ -2,7 +2,7 @@
 
 use super::{
     habit,
-    split::{LONGEST, Unreadable, Word, is_invisible},
+    split::{LONGEST, SplitError, Word, is_invisible},
     tree::{BREAK_GLASS, entries, entry, example, named},
 };
 use crate::cards::{Button, Card, Code, Tone};
@@ -136,17 +136,17 @@ fn card(title: String, text: String, code: String) -> Card {
 }
 
 /// Returns the card for a text that cannot be split into words.
-pub fn unreadable(line: &str, error: &Unreadable) -> Card {
+pub fn unreadable(line: &str, error: &SplitError) -> Card {
     let visible = |line: &str| -> String {
         let escaped = |c: char| if is_invisible(c) { c.escape_default().to_string() } else { c.to_string() };
         line.chars().map(escaped).collect()
     };
     match error {
-        Unreadable::TooLong { chars } => Card {
-            text: Some(format!("At most {LONGEST} characters are read. Nothing was done.")),
+        SplitError::TooLong { chars } => Card {
+            text: Some(format!("A command can have at most {LONGEST} characters. Nothing was done.")),
             ..Card::titled(Tone::Bad, format!("the line is too long: {chars} characters"))
         },
-        Unreadable::Invisible { at, character } => {
+        SplitError::Invisible { at, character } => {
             let before = visible(&line[..*at]);
             let shown = visible(line);
             let mark = before.len()..before.len() + character.escape_default().count();
@@ -154,7 +154,7 @@ pub fn unreadable(line: &str, error: &Unreadable) -> Card {
             let text = "Type the command in one line of visible characters. Nothing was done.".to_string();
             card(format!("there is {what} in the line"), text, point(&shown, mark))
         }
-        Unreadable::Unclosed { at } => {
+        SplitError::Unclosed { at } => {
             let width = line[*at..].chars().next().map_or(1, char::len_utf8);
             card(
                 "this quote is never closed".into(),
@@ -199,7 +199,7 @@ fn find(words: &[Word], text: &str) -> Option<Range<usize>> {
     whole.or_else(|| {
         words.iter().find_map(|word| {
             let start = word.span.start + word.text.find(text)?;
-            // If the word has quotes or escapes, its text has other positions than the command.
+            // Mark the whole word if it has quotes or escapes, because they shift the offsets.
             Some(if word.span.len() == word.text.len() {
                 start..start + text.len()
             } else {

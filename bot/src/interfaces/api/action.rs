@@ -28,7 +28,7 @@ impl ActionBody {
     pub(in crate::interfaces) fn line(self) -> Result<String, Problem> {
         let known = action(&self.name).ok_or_else(|| {
             let names: Vec<&str> = catalogue().iter().map(|action| action.name()).collect();
-            Problem::bad(&format!("there is no action '{}'; one of {}", self.name, names.join(", ")))
+            Problem::bad(&format!("there is no action '{}'; use one of {}", self.name, names.join(", ")))
         })?;
         let read = known.read(&self.target, &self.parameters);
         let (named, parameters) = read.map_err(|why| Problem::bad(&why))?;
@@ -48,7 +48,7 @@ impl ActionBody {
 /// Reasons why Petrel can refuse any call, by HTTP status.
 const REFUSALS: [(&str, &str); 3] = [
     ("401", "The token is missing or not valid"),
-    ("403", "The policy file does not name the owner of the token, or does not allow them this"),
+    ("403", "The owner of the token is not in the policy file, or may not make this call"),
     ("429", "The owner of the token has made too many calls within a minute"),
 ];
 

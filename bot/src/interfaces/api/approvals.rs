@@ -35,7 +35,7 @@ pub struct ApprovalBody {
     pub title: String,
     /// What people need to know for the decision. At most 1,500 characters.
     pub details: Option<String>,
-    /// The affected cluster. Policy decides by cluster and namespace who may approve and read this.
+    /// The affected cluster. Cluster and namespace determine who may approve and read the request.
     pub cluster: String,
     pub namespace: String,
     /// Labels for policy rules, such as `{"environment": "live"}`.
@@ -43,10 +43,10 @@ pub struct ApprovalBody {
     pub labels: BTreeMap<String, String>,
     /// The approval expires after this time. The default is `1h`.
     pub within: Option<String>,
-    /// The person who started the pipeline, with their name in the policy file. They may not
-    /// approve it.
+    /// The policy file's name for the person who started the pipeline. This person cannot approve
+    /// the request.
     pub started_by: Option<String>,
-    /// The URL for the decision. `[approvals] callbacks` must contain it.
+    /// The URL to which Petrel sends the decision. `[approvals] callbacks` must list this URL.
     pub callback: Option<String>,
 }
 
@@ -68,7 +68,7 @@ pub struct Approval {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
-pub struct Wait {
+pub struct WaitQuery {
     /// How long the call waits for a decision, in seconds. At most 50.
     #[serde(default)]
     pub wait: u64,
@@ -80,7 +80,7 @@ pub struct Wait {
 #[utoipa::path(post, path = "/api/v1/approvals", request_body = ApprovalBody,
     params(("Idempotency-Key" = Option<String>, Header, description = "Up to 150 printable characters")),
     responses((status = 200, body = Approval), (status = 400, body = Problem),
-        (status = 422, body = Problem, description = "Nobody has the name in `started_by`")))]
+        (status = 422, body = Problem, description = "`started_by` is not a person in the policy file")))]
 pub(super) async fn request_approval(
     State(app): State<App>,
     Bearer(actor): Bearer,
@@ -91,7 +91,7 @@ pub(super) async fn request_approval(
     if app.config.audit.is_none() {
         return Err(Problem::bad("Petrel cannot sign approvals without [audit] in petrel.toml."));
     }
-    // The title is the reason, if the policy demands one.
+    // Use the title as the reason, in case the policy requires a reason.
     let (why, action) = (Some(body.title.clone()), Some(body.action()));
     let body = AskBody { line: None, words: None, action, why, ticket: None, at: None, file: None };
     let Json(answered) = ask(State(app.clone()), Bearer(actor), headers, Ok(Json(body))).await?;
@@ -101,15 +101,15 @@ pub(super) async fn request_approval(
 }
 
 /// Returns the state of an approval. With `wait`, responds as soon as people have decided.
-#[utoipa::path(get, path = "/api/v1/approvals/{id}", params(("id" = String, Path), Wait),
+#[utoipa::path(get, path = "/api/v1/approvals/{id}", params(("id" = String, Path), WaitQuery),
     responses((status = 200, body = Approval), (status = 404, body = Problem)))]
 pub(super) async fn approval(
     State(app): State<App>,
     Bearer(actor): Bearer,
     Path(id): Path<String>,
-    query: Result<Query<Wait>, QueryRejection>,
+    query: Result<Query<WaitQuery>, QueryRejection>,
 ) -> Result<Json<Approval>, Problem> {
-    let Query(Wait { wait }) = query?;
+    let Query(WaitQuery { wait }) = query?;
     let id = readable(&app, &actor, &id).await?;
     let until = Instant::now() + Duration::from_secs(wait.min(LONGEST_WAIT));
     let changes = |wake: &Wake| matches!(wake, Wake::Request(_));
@@ -159,7 +159,7 @@ impl Approval {
                 let key = checkpoint::signing_key(&audit.signing_key_file).map_err(|error| {
                     tracing::error!(error = format!("{error:#}"), "cannot sign an approval");
                     let status = StatusCode::INTERNAL_SERVER_ERROR;
-                    Problem::new(status, "Cannot sign the approval", "Petrel's log says more.")
+                    Problem::new(status, "Cannot sign the approval", "See Petrel's log for the reason.")
                 })?;
                 Some(proof::sign(&claims(view), &key))
             }

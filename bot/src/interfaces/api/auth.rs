@@ -16,7 +16,8 @@ use utoipa::Modify;
 use utoipa::openapi::OpenApi;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 
-/// Maximum number of calls per identity and minute. Petrel never deletes requests and log entries.
+/// Maximum number of calls per identity and minute. Limits the growth of the database, because
+/// Petrel never deletes requests and audit log entries.
 const PER_MINUTE: u32 = 6_000;
 /// A command with its file counts as one more call for each block of this many bytes.
 const USUAL_BYTES: usize = 1024;
@@ -53,7 +54,7 @@ pub(in crate::interfaces) fn admit(
         return Ok(());
     }
     let detail = format!(
-        "{actor} may make {PER_MINUTE} calls per minute. A large file counts as several. Try again later."
+        "{actor} may make {PER_MINUTE} calls per minute. Large files count as several calls. Try again later."
     );
     Err(Problem::new(StatusCode::TOO_MANY_REQUESTS, "Too many calls", &detail))
 }
@@ -64,7 +65,7 @@ fn unknown() -> Problem {
         StatusCode::UNAUTHORIZED,
         "No valid API token",
         "Type `petrel login`, or send the token of an [[api.token]] in petrel.toml as `Authorization: Bearer`; `petrel ask` \
-         takes it from PETREL_TOKEN. Tokens of [[console.person]] are for the console only.",
+         reads the token from PETREL_TOKEN. Tokens of [[console.person]] are for the console only.",
     )
 }
 

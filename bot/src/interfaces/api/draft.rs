@@ -13,9 +13,9 @@ use heal::rules::{ManualRequest, draft};
 use jiff::Timestamp;
 use ledger::{EntryFilter, IncidentId, LedgerError, Request, RequestFilter, RequestState};
 
-/// Maximum number of requests for a draft.
+/// Maximum number of requests from which Petrel creates a draft.
 const MOST_CHANGES: u32 = 200;
-/// Maximum number of queries in the draft, and of audit log entries to search for them.
+/// Maximum number of queries in a draft, and maximum number of audit log entries to search.
 const MOST_QUESTIONS: usize = 15;
 const PAGE: u32 = 500;
 const PAGES: usize = 20;

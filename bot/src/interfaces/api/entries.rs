@@ -13,8 +13,8 @@ use ledger::EntryFilter;
 
 /// Returns entries of the audit log, newest first.
 ///
-/// If you may not read all clusters, these are the entries about requests that you may read, and
-/// about what you did.
+/// Without the permission to read all clusters, you get only entries about your own actions and
+/// about requests that you may read.
 #[utoipa::path(get, path = "/api/v1/entries", params(EntriesQuery), responses((status = 200, body = Entries), (status = 400, body = Problem)))]
 pub(super) async fn entries(
     State(app): State<App>,

@@ -11,7 +11,7 @@ pub(super) async fn ready(State(app): State<App>) -> (StatusCode, &'static str) 
     }
     match tokio::time::timeout(Duration::from_secs(2), app.ledger.ping()).await {
         Ok(Ok(_)) => (StatusCode::OK, "ready\n"),
-        // The log has the reason, which can name the server and the role.
-        _ => (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer, or is empty\n"),
+        // Do not return the error, because it can name the database server and the role.
+        _ => (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer, or has no tables yet\n"),
     }
 }

@@ -48,11 +48,11 @@ const BODY_BYTES: usize = 3 << 20;
     modifiers(&Scheme),
     security(("token" = []))
 )]
-struct Api;
+struct ApiDocument;
 
 /// Routes `/api/v1`, `/api/openapi.json`, `/healthz` and `/readyz`.
 pub fn router() -> Router<App> {
-    let (api, description) = OpenApiRouter::with_openapi(Api::openapi())
+    let (api, description) = OpenApiRouter::with_openapi(ApiDocument::openapi())
         .routes(routes!(requests::ask))
         .routes(routes!(requests::requests))
         .routes(routes!(requests::request))
@@ -69,8 +69,8 @@ pub fn router() -> Router<App> {
         .routes(routes!(approvals::approval))
         .routes(routes!(charts::push).layer(DefaultBodyLimit::max(charts::LARGEST)))
         .split_for_parts();
-    // Build the description for each call, because runbooks can change at any time. It names them,
-    // so it is only for people and machines in the policy file.
+    // Build the OpenAPI description for each call, because runbooks can change at any time. It
+    // names the runbooks, so only people and machines in the policy file may read it.
     let description = Arc::new(description);
     let describe = move |State(app): State<App>, Bearer(actor): Bearer| {
         let description = description.clone();

@@ -62,16 +62,12 @@ impl From<Refusal> for Problem {
 impl From<LedgerError> for Problem {
     fn from(error: LedgerError) -> Problem {
         tracing::warn!(%error, "could not answer an API call");
-        let detail = match error.is_passing() {
-            true => "The database does not answer. Repeat the call with the same Idempotency-Key.",
-            false => "The database rejected this, and nothing was done. Petrel's log says more.",
-        };
-        let status = if error.is_passing() {
-            StatusCode::SERVICE_UNAVAILABLE
-        } else {
-            StatusCode::INTERNAL_SERVER_ERROR
-        };
-        Problem::new(status, "The database does not answer", detail)
+        if error.is_passing() {
+            let detail = "The database does not answer. Repeat the call with the same Idempotency-Key.";
+            return Problem::new(StatusCode::SERVICE_UNAVAILABLE, "The database does not answer", detail);
+        }
+        let detail = "The database rejected the call, and nothing was done. See Petrel's log.";
+        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "Database error", detail)
     }
 }
 

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// The header for an Ed25519 signature (RFC 8037).
 const HEADER: &str = r#"{"alg":"EdDSA","typ":"JWT"}"#;
 
-/// The approved action. RFC 7519 defines the short names.
+/// The JWT claims that describe the approved action. RFC 7519 defines the short field names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims {
     /// The id of the request.

@@ -46,7 +46,8 @@ pub(super) async fn ask(
     };
     let line = body.line()?;
     admit(&app, &actor, 0, &line)?;
-    // Add the identity, because different tokens can use the same idempotency key.
+    // Add the caller's identity to the idempotency key, because two callers can choose the same
+    // key.
     let (id, key) = (RequestId::new(), format!("{actor}:{key}"));
     let reply = answer_line(&app, id, &actor, None, &key, &line, Timestamp::now()).await?;
     match reply {
@@ -76,7 +77,7 @@ pub(super) async fn requests(
     for name in query.state.iter().flat_map(|states| states.split(',')) {
         states.push(RequestState::named(name).ok_or_else(|| {
             let all = RequestState::ALL.map(RequestState::as_str).join(", ");
-            Problem::bad(&format!("there is no state '{name}'; one of {all}"))
+            Problem::bad(&format!("there is no state '{name}'; use one of {all}"))
         })?);
     }
     let filter = RequestFilter {
@@ -106,11 +107,13 @@ pub(super) async fn request(
     Ok(Json(view(&app, id).await?))
 }
 
-/// Votes on a request. Only its possible approvers can do that.
+/// Votes on a request. Only eligible approvers can vote.
 #[utoipa::path(post, path = "/api/v1/requests/{id}/votes", params(("id" = String, Path)), request_body = VoteBody,
-    responses((status = 200, body = Request), (status = 204, description = "Voted, but you may not read the request"),
+    responses((status = 200, body = Request),
+        (status = 204, description = "Vote accepted; you may not read the request"),
         (status = 404, body = Problem),
-        (status = 409, body = Problem, description = "Too late, voted already, or the plan has changed")))]
+        (status = 409, body = Problem,
+            description = "Voting has ended, you have already voted, or the plan has changed")))]
 pub(super) async fn vote(
     State(app): State<App>,
     Bearer(actor): Bearer,
@@ -129,12 +132,13 @@ pub(super) async fn vote(
 
 /// Answers the question of a run, such as what to do about a failed step.
 ///
-/// Everybody who can cancel the request can retry and undo. Only its possible approvers can skip a
+/// Everybody who can cancel the request can retry and undo. Only eligible approvers can skip a
 /// step.
 #[utoipa::path(post, path = "/api/v1/requests/{id}/answers", params(("id" = String, Path)), request_body = AnswerBody,
-    responses((status = 200, body = Request), (status = 204, description = "Answered, but you may not read the request"),
+    responses((status = 200, body = Request),
+        (status = 204, description = "Answer accepted; you may not read the request"),
         (status = 404, body = Problem),
-        (status = 409, body = Problem, description = "The run asks something else now")))]
+        (status = 409, body = Problem, description = "The run no longer asks this question")))]
 pub(super) async fn answer(
     State(app): State<App>,
     Bearer(actor): Bearer,
@@ -150,12 +154,13 @@ pub(super) async fn answer(
     decided(&app, &actor, request, answered, now).await
 }
 
-/// Cancels a request. The requester and its possible approvers can do that. If it needed no
-/// approval, everybody who may request the same can cancel it.
+/// Cancels a request. The requester and eligible approvers can cancel it. If the request needed no
+/// approval, everybody who may request the same change can cancel it.
 ///
 /// A running request stops after the current step, and its card shows the completed steps.
 #[utoipa::path(post, path = "/api/v1/requests/{id}/cancel", params(("id" = String, Path)), request_body = CancelBody,
-    responses((status = 200, body = Request), (status = 204, description = "Cancelled, but you may not read the request"),
+    responses((status = 200, body = Request),
+        (status = 204, description = "Request cancelled; you may not read it"),
         (status = 404, body = Problem), (status = 409, body = Problem)))]
 pub(super) async fn cancel(
     State(app): State<App>,
@@ -232,7 +237,7 @@ pub(in crate::interfaces) async fn readable(
             Err(Problem::new(
                 StatusCode::CONFLICT,
                 "Several requests have this short id",
-                &format!("Name one in full: {ids}."),
+                &format!("Use one of the full ids: {ids}."),
             ))
         }
     }

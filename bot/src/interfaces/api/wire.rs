@@ -246,7 +246,7 @@ pub struct Vote {
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Run {
     pub id: String,
-    /// One of `act`, `verify`, `undo` and `done`.
+    /// The phase of the run: `act`, `verify`, `undo` or `done`.
     #[schema(value_type = String)]
     pub phase: ledger::Phase,
     /// How often workers have claimed the run. The number is above 1 if a worker stopped before the
@@ -254,8 +254,8 @@ pub struct Run {
     pub attempt: u32,
     /// The latest progress message.
     pub progress: Option<String>,
-    /// The question that the run asks now. Answer `approve` and `deny` with a vote, other choices
-    /// with an answer.
+    /// The question that the run asks now. Send `approve` and `deny` to the endpoint for votes, and
+    /// other choices to the endpoint for answers.
     pub question: Option<Question>,
     /// The start of the run (RFC 3339).
     pub started_at: Option<String>,
@@ -267,7 +267,7 @@ pub struct Run {
 /// A decision that a run waits for. The card and `progress` describe it.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Question {
-    /// Either `approve` and `deny`, or some of `retry`, `skip` and `undo`.
+    /// The possible choices: either `approve` and `deny`, or some of `retry`, `skip` and `undo`.
     pub choices: Vec<&'static str>,
     /// The digest of the question, for the answer.
     pub digest: String,
@@ -276,13 +276,13 @@ pub struct Question {
 /// A step that the run has started.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Step {
-    /// One of `act`, `stop` and `undo`.
+    /// The phase of the step: `act`, `stop` or `undo`.
     #[schema(value_type = String)]
     pub phase: ledger::Phase,
     /// The position in the plan, starting at 0. For `stop`, the position among the steps of all `on
     /// stop` blocks.
     pub index: u32,
-    /// One of `intended`, `done`, `failed` and `unknown`.
+    /// The state of the step: `intended`, `done`, `failed` or `unknown`.
     #[schema(value_type = String)]
     pub state: ledger::StepState,
     /// The result that Petrel read back from the cluster.

@@ -51,7 +51,7 @@ pub fn command(
     format!("/commands/{command}?{}", query(place.into_iter().chain(more.iter().copied())))
 }
 
-/// Replaces the namespace in URLs of objects without one, such as nodes.
+/// The placeholder for the namespace in URLs of cluster-scoped objects, such as nodes.
 pub const NO_NAMESPACE: &str = "-";
 
 #[cfg(test)]

@@ -14,10 +14,12 @@ struct Asset {
     path: String,
 }
 
-static ASSETS: LazyLock<[Asset; 5]> = LazyLock::new(|| {
+static ASSETS: LazyLock<[Asset; 7]> = LazyLock::new(|| {
     [
         ("console.css", "text/css; charset=utf-8", include_str!("console.css")),
         ("console.js", "text/javascript; charset=utf-8", include_str!("console.js")),
+        ("search.js", "text/javascript; charset=utf-8", include_str!("search.js")),
+        ("typing.js", "text/javascript; charset=utf-8", include_str!("typing.js")),
         ("forms.js", "text/javascript; charset=utf-8", include_str!("forms.js")),
         ("passkey.js", "text/javascript; charset=utf-8", include_str!("passkey.js")),
         ("petrel.svg", "image/svg+xml", include_str!("petrel.svg")),

@@ -2,7 +2,7 @@
 
 use super::draw::layout::{Here, page};
 use super::draw::request::entries;
-use super::problem::Problem;
+use super::problem::ErrorPage;
 use super::requests::{choice, end_of_day};
 use super::viewer::Viewer;
 use super::{address, zone};
@@ -42,7 +42,7 @@ pub(super) async fn list(
     viewer: Viewer,
     Query(asked): Query<AuditPageQuery>,
     headers: HeaderMap,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     let given = |text: &str| Some(text.trim().to_string()).filter(|text| !text.is_empty());
     let (who, now) = (viewer.who(), Timestamp::now());
     let request = match asked.request.trim() {
@@ -60,8 +60,8 @@ pub(super) async fn list(
         limit: PAGE,
     };
     let found = app.entries_for(&who, filter, now).await?;
-    // Hide the newest entry's number from others, because it shows how much happens in all
-    // clusters.
+    // The number of the newest entry reveals activity in all clusters, so show it only to people
+    // who may read all clusters.
     let head = if app.may_read_everything(&who, now) { app.ledger.head().await? } else { None };
     let older = found.older.map(|before| {
         let before = before.to_string();
@@ -106,7 +106,7 @@ pub(super) async fn list(
     ))
 }
 
-async fn full_id(app: &App, who: &Who, id: &str, now: Timestamp) -> Result<RequestId, Problem> {
+async fn full_id(app: &App, who: &Who, id: &str, now: Timestamp) -> Result<RequestId, ErrorPage> {
     let named = match id.parse::<RequestId>() {
         Ok(id) => vec![id],
         Err(_) if id.len() == 8 && id.bytes().all(|b| b.is_ascii_hexdigit()) => {
@@ -119,5 +119,5 @@ async fn full_id(app: &App, who: &Who, id: &str, now: Timestamp) -> Result<Reque
             return Ok(id);
         }
     }
-    Err(Problem::NotFound("This request does not exist."))
+    Err(ErrorPage::NotFound("This request does not exist."))
 }

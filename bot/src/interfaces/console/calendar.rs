@@ -3,7 +3,7 @@
 use super::address;
 use super::draw::layout::{Here, page};
 use super::draw::parts::time;
-use super::problem::Problem;
+use super::problem::ErrorPage;
 use super::viewer::Viewer;
 use crate::app::App;
 use crate::calendar::{AHEAD, CalendarEntry, MAINTENANCE};
@@ -12,7 +12,7 @@ use axum::extract::State;
 use jiff::Timestamp;
 use maud::{Markup, html};
 
-pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Markup, Problem> {
+pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Markup, ErrorPage> {
     let all = app.calendar_for(&viewer.who(), Timestamp::now()).await?;
     Ok(draw(&viewer, &all))
 }

@@ -2,7 +2,7 @@
 
 use super::links::MEASURED;
 use super::picture::svg;
-use super::problem::Problem;
+use super::problem::ErrorPage;
 use super::query::ask;
 use super::viewer::Viewer;
 use super::zone;
@@ -11,7 +11,7 @@ use crate::{
     cards::{chart::Chart, sketch::Sketch, visible},
 };
 use actions::cluster::Cluster;
-use actions::metric::{CLUSTER, Range, Scope};
+use actions::metric::{CLUSTER, MetricScope, Range};
 use actions::objects::{Named, parse_target};
 use actions::policy::{Access, Scope as Place};
 use axum::extract::{Path, Query, State};
@@ -54,12 +54,12 @@ pub(super) async fn file(
     Path(file): Path<String>,
     Query(subject): Query<ChartQuery>,
     headers: HeaderMap,
-) -> Result<Response, Problem> {
+) -> Result<Response, ErrorPage> {
     let (zone, now) = (zone::of(&headers), Timestamp::now());
     let drawn = match file.as_str() {
         "usage.svg" => usage(&app, &viewer, subject, zone, now).await,
         "forecast.svg" => forecast(&app, &viewer, subject, zone, now).await,
-        _ => return Err(Problem::NotFound("This chart does not exist.")),
+        _ => return Err(ErrorPage::NotFound("This chart does not exist.")),
     };
     Ok(svg(drawn.unwrap_or_else(|why| note(&why))))
 }
@@ -76,9 +76,9 @@ async fn usage(
     let scope = Place::of(namespace);
     let access = Access { query: "forecast".into(), cluster: subject.cluster.clone(), scope };
     let cluster = app.cluster_for(&viewer.who(), &access, now).map_err(|refusal| refusal.to_string())?;
-    // Prometheus does not know the reader, so check their permissions in the cluster itself.
+    // Prometheus has no per-user permissions, so check the reader's RBAC in the cluster.
     if cluster.user().is_some() && !app.snapshots.may_list(&cluster, "Pod", namespace, PATIENCE).await {
-        return Err("You may not list pods there.".into());
+        return Err("You need the permission to list pods to see this chart.".into());
     }
     let points = read(&cluster, &subject, now).await?;
     let newest = points.last().map_or(now.as_second(), |(at, _)| *at);
@@ -91,7 +91,7 @@ async fn usage(
         _ => "",
     };
     let title = format!("{}{unit}", subject.metric);
-    // Use a time after the newest sample, so that the chart shows no time of detection.
+    // Set `detected` after the newest sample, so that the chart has no detection marker.
     let sketch = Sketch { title, points, bound: None, detected: newest + 1, zone };
     draw(move || sketch.adaptive_svg()).await
 }
@@ -110,16 +110,17 @@ async fn read(cluster: &Cluster, subject: &ChartQuery, now: Timestamp) -> Result
         "" => Named { kind: CLUSTER.into(), name: String::new() },
         _ => parse_target(&subject.target)?,
     };
-    // A configured query can use only the name, but the permission was checked for the namespace.
+    // The target must match the namespace whose permission was checked, because a configured query
+    // may select by the target's name alone.
     let is_there = match target.kind.as_str() {
         "Namespace" => target.name == subject.namespace,
         CLUSTER => subject.namespace.is_empty(),
         kind => MEASURED.contains(&kind),
     };
     if !is_there {
-        return Err("This has no metrics.".into());
+        return Err("There are no metrics for this object.".into());
     }
-    let scope = Scope { kind: &target.kind, namespace: &subject.namespace, name: &target.name };
+    let scope = MetricScope { kind: &target.kind, namespace: &subject.namespace, name: &target.name };
     let prometheus = cluster.prometheus().map_err(|error| error.to_string())?;
     let metric = prometheus.metric(&subject.metric, scope, step).map_err(|error| error.to_string())?;
     let measured = prometheus.line(&metric.promql, Range::before(now, length, step)).await;

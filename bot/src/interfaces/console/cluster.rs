@@ -9,7 +9,7 @@ use super::draw::place::{namespaces, notes, others, workloads};
 use super::draw::timeline::Happened;
 use super::home::runs_out;
 use super::links::links;
-use super::problem::Problem;
+use super::problem::ErrorPage;
 use super::query::ask;
 use super::rooms::rooms;
 use super::viewer::Viewer;
@@ -36,23 +36,23 @@ const IN_NAMESPACE: [&str; 8] = [
 ];
 /// Frequent commands about a cluster, with their labels.
 const USUAL: [(&str, &str); 3] =
-    [("inspect", "Inspect"), ("nodes-forecast", "Forecast its nodes"), ("maintenance", "Begin maintenance")];
+    [("inspect", "Inspect"), ("nodes-forecast", "Forecast nodes"), ("maintenance", "Begin maintenance")];
 /// Maximum number of objects on a page.
 const MOST: u32 = 10_000;
-/// Maximum number of incidents to search for those of the page's cluster or namespace.
+/// Maximum number of incidents to read before filtering by the page's cluster or namespace.
 const SEARCHED: u32 = 200;
 const ROWS: usize = 10;
 /// The period of the timeline.
 const SHOWN: SignedDuration = SignedDuration::from_hours(48);
 
-const NO_SUCH: Problem = Problem::NotFound("This cluster or namespace does not exist.");
+const NO_SUCH: ErrorPage = ErrorPage::NotFound("This cluster or namespace does not exist.");
 
 pub(super) async fn one(
     State(app): State<App>,
     viewer: Viewer,
     Path(name): Path<String>,
     Query(period): Query<Period>,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
     let cluster = known(&app, &who, &name, now).ok_or(NO_SUCH)?;
     let subject = TimelineSubject { cluster: name.clone(), namespace: None, object: None };
@@ -102,7 +102,7 @@ pub(super) async fn namespace(
     viewer: Viewer,
     Path((name, namespace)): Path<(String, String)>,
     Query(period): Query<Period>,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
     let cluster = known(&app, &who, &name, now).filter(|_| is_dns_label(&namespace)).ok_or(NO_SUCH)?;
     let subject = TimelineSubject { cluster: name.clone(), namespace: Some(namespace.clone()), object: None };

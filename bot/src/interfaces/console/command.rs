@@ -2,7 +2,7 @@
 //! `/commands/restart?target=deploy/checkout&namespace=shop&cluster=prod-eu`.
 
 use super::draw::command::{DRY_RUN, Form};
-use super::{form::Signed, problem::Problem, room, rooms, viewer::Viewer};
+use super::{form::VerifiedForm, problem::ErrorPage, room, rooms, viewer::Viewer};
 use crate::app::App;
 use crate::cards::{Card, Tone};
 use crate::commands::{completion, grammar, line};
@@ -21,17 +21,17 @@ use std::collections::BTreeMap;
 const ROOM: &str = "form_room";
 const KEY: &str = "form_key";
 
-type Values = BTreeMap<String, String>;
+type FieldValues = BTreeMap<String, String>;
 
-const NONE: Problem = Problem::NotFound("This command does not exist.");
+const NONE: ErrorPage = ErrorPage::NotFound("This command does not exist.");
 
 /// Handles `GET /commands/{name}`.
 pub(super) async fn page(
     State(app): State<App>,
     viewer: Viewer,
     Path(name): Path<String>,
-    Query(values): Query<Values>,
-) -> Result<Markup, Problem> {
+    Query(values): Query<FieldValues>,
+) -> Result<Markup, ErrorPage> {
     draw(&app, &viewer, &name, values, None, None).await
 }
 
@@ -39,8 +39,8 @@ pub(super) async fn page(
 pub(super) async fn send(
     State(app): State<App>,
     Path(name): Path<String>,
-    Signed(viewer, values): Signed<Values>,
-) -> Result<Response, Problem> {
+    VerifiedForm(viewer, values): VerifiedForm<FieldValues>,
+) -> Result<Response, ErrorPage> {
     let text = grammar::line(&name, &values).ok_or(NONE)?;
     let given = |name: &str| values.get(name).map(String::as_str).unwrap_or_default();
     let place = rooms::place(&app, &viewer, given(ROOM))?;
@@ -69,15 +69,15 @@ async fn draw(
     app: &App,
     viewer: &Viewer,
     name: &str,
-    mut values: Values,
+    mut values: FieldValues,
     wrong: Option<&Card>,
     plan: Option<Card>,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     let fields = grammar::fields(name).ok_or(NONE)?;
     let takes = |room: &&Room| room.takes(name);
     let rooms: Vec<&Room> = rooms::rooms(app, viewer).filter(takes).collect();
     let chosen = rooms.iter().find(|room| values.get(ROOM).is_some_and(|name| name == room.name()));
-    const CLOSED: Problem = Problem::NotFound("None of your rooms allows this command.");
+    const CLOSED: ErrorPage = ErrorPage::NotFound("None of your rooms allows this command.");
     let room = *chosen.or(rooms.first()).ok_or(CLOSED)?;
     let (who, now) = (viewer.who(), Timestamp::now());
     let clusters = app.clusters_for(&who, now);
@@ -123,7 +123,7 @@ async fn draw(
 async fn workload(
     app: &App,
     who: &Who,
-    values: &Values,
+    values: &FieldValues,
     now: Timestamp,
 ) -> Result<Vec<KnownObject>, LedgerError> {
     let target = values.get("target").and_then(|target| parse_target(target).ok());

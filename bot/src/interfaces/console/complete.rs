@@ -1,6 +1,6 @@
 //! Completion of the command that a person is typing.
 
-use super::{problem::Problem, rooms, viewer::Viewer};
+use super::{problem::ErrorPage, rooms, viewer::Viewer};
 use crate::app::App;
 use crate::commands::{completion, grammar, line};
 use axum::Json;
@@ -19,7 +19,7 @@ pub(super) struct CompletionQuery {
 }
 
 #[derive(Debug, Serialize, PartialEq, Eq)]
-pub(super) struct Choice {
+pub(super) struct OfferedWord {
     /// The word to show in the list.
     word: String,
     /// The text before the cursor, completed with the word.
@@ -32,25 +32,25 @@ pub(super) async fn words(
     State(app): State<App>,
     viewer: Viewer,
     Query(typed): Query<CompletionQuery>,
-) -> Result<Json<Vec<Choice>>, Problem> {
+) -> Result<Json<Vec<OfferedWord>>, ErrorPage> {
     let place = rooms::place(&app, &viewer, &typed.room)?;
     let (who, now) = (viewer.who(), Timestamp::now());
     let clusters = app.clusters_for(&who, now);
     let context = line::context(&app, Some(&place), &clusters);
-    // Cluster and namespace can stand after the cursor.
+    // Include the text after the cursor, which can name the cluster and the namespace.
     let line = format!("{}{}", typed.text, typed.rest);
     let words = completion::complete(&app, &who, &line, typed.text.len(), &context, now).await;
     Ok(Json(words.into_iter().map(|word| choice(&typed.text, word, grammar::summary)).collect()))
 }
 
-fn choice(text: &str, word: String, about: impl Fn(&str) -> String) -> Choice {
+fn choice(text: &str, word: String, about: impl Fn(&str) -> String) -> OfferedWord {
     let before = &text[..text
         .rfind(char::is_whitespace)
         .map_or(0, |at| at + text[at..].chars().next().map_or(1, char::len_utf8))];
     // Add no space after `deploy/`, because the name follows directly.
     let gap = if word.ends_with(['/', '=']) { "" } else { " " };
     let help = if before.trim().is_empty() { about(&word) } else { String::new() };
-    Choice { line: format!("{before}{word}{gap}"), word, help }
+    OfferedWord { line: format!("{before}{word}{gap}"), word, help }
 }
 
 #[cfg(test)]

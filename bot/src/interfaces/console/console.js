@@ -1,5 +1,5 @@
-// The console also works without this file. It adds live updates, answers without reloading the
-// page, completion, command history, copying, and times in the reader's time zone.
+// The console also works without scripts. This one adds live updates, answers without reloading the
+// page, copying, and times in the reader's time zone.
 "use strict";
 (() => {
   document.documentElement.classList.add("script");
@@ -52,7 +52,7 @@
     // Keep the answer to a click only while the state of the card is the same.
     const state = (root) => find("[data-status]", root)?.textContent;
     if (told && place && !place.hasChildNodes() && state(old) === state(fresh)) place.append(...told.childNodes);
-    // If the focused button is gone, continue at its card instead of the top of the page.
+    // If the focused button is gone, move the focus to its card instead of the top of the page.
     if (!focus && old.contains(document.activeElement)) (focus = fresh).tabIndex = -1;
     localise(fresh);
     old.replaceWith(fresh);
@@ -228,7 +228,7 @@
   };
   const upsert = (fresh) => {
     const old = document.getElementById(fresh.id);
-    // Ignore clicks for a moment if another button can now be where the reader is about to click.
+    // Ignore clicks briefly if the buttons may have moved, so that the reader hits no wrong one.
     if (!old || buttons(old) !== buttons(fresh)) source?.animate({ pointerEvents: ["none", "none"] }, 700);
     if (old) return replace(old, fresh);
     if (!messages || !fresh.dataset.message) return;
@@ -290,212 +290,6 @@
     updateConnection();
   }
 
-  // --- Search.
-  const search = find("#search");
-  if (search) {
-    const field = find("input", search), results = find("[data-results]", search);
-    const keys = find("[data-keys]");
-    if (navigator.platform.startsWith("Mac")) keys.textContent = "⌘ K";
-    let asked = 0;
-    const look = async () => {
-      const mine = ++asked;
-      const answer = await fetch(`/search?${new URLSearchParams({ q: field.value })}`).catch(() => null);
-      if (!answer?.ok || mine !== asked) return;
-      const found = find("[data-found]", new DOMParser().parseFromString(await answer.text(), "text/html"));
-      if (mine !== asked || !found) return;
-      localise(found);
-      results.replaceChildren(found);
-    };
-    const open = () => { if (!search.open) search.showModal(); field.select(); if (!results.hasChildNodes()) look(); };
-    document.addEventListener("keydown", (event) => {
-      if (event.key.toLowerCase() !== "k" || !(event.ctrlKey || event.metaKey) || event.altKey || event.shiftKey) return;
-      event.preventDefault();
-      open();
-    });
-    find("[data-search]").addEventListener("click", (event) => {
-      if (event.ctrlKey || event.metaKey || event.shiftKey) return;
-      event.preventDefault();
-      open();
-    });
-    let pause = 0;
-    field.addEventListener("input", () => { clearTimeout(pause); pause = setTimeout(look, 80); });
-    find("form", search).addEventListener("submit", async (event) => {
-      event.preventDefault();
-      // The list can still show the results for an earlier text.
-      clearTimeout(pause);
-      await look();
-      const first = find("a", results);
-      if (first) first.click(); else event.target.submit();
-    });
-    search.addEventListener("click", (event) => { if (event.target === search) search.close(); });
-    search.addEventListener("keydown", (event) => {
-      const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
-      if (!step) return;
-      event.preventDefault();
-      const stops = [field, ...all("a", results)];
-      stops[(stops.indexOf(document.activeElement) + step + stops.length) % stops.length].focus();
-    });
-  }
-
-  // --- A list of completions for a text field. The arrow keys select one, Tab and Enter insert it,
-  // and Escape closes the list. `ask` returns the completions, and `take` inserts one. Without a
-  // selection, Tab inserts the first one, or calls `extend` with all.
-  const offer = (field, list, ask, take, extend) => {
-    let found = [], chosen = -1, asked = 0, wait = 0;
-    const expand = (is) => { if (field.hasAttribute("aria-expanded")) field.setAttribute("aria-expanded", String(is)); };
-    const close = () => {
-      clearTimeout(wait);
-      asked++; found = []; chosen = -1;
-      list.hidden = true;
-      list.replaceChildren();
-      expand(false);
-      field.removeAttribute("aria-activedescendant");
-    };
-    const choose = (index) => {
-      chosen = index;
-      for (const [at, item] of [...list.children].entries()) {
-        item.setAttribute("aria-selected", String(at === index));
-        if (at === index) { item.scrollIntoView({ block: "nearest" }); field.setAttribute("aria-activedescendant", item.id); }
-      }
-    };
-    const pick = (index) => { const choice = found[index]; close(); take(choice); };
-    const draw = (choice, at) => {
-      const item = document.createElement("li"), word = document.createElement("code"), help = document.createElement("span");
-      item.id = `option-${at}`;
-      item.setAttribute("role", "option");
-      item.setAttribute("aria-selected", "false");
-      word.textContent = choice.word;
-      help.textContent = choice.help;
-      item.append(word, help);
-      item.addEventListener("mousedown", (event) => { event.preventDefault(); pick(at); });
-      return item;
-    };
-    const suggest = (wanted) => {
-      clearTimeout(wait);
-      const mine = ++asked;
-      wait = setTimeout(async () => {
-        const next = await ask(wanted);
-        if (!next || mine !== asked) return;
-        found = next; chosen = -1;
-        list.replaceChildren(...found.map(draw));
-        list.hidden = found.length === 0;
-        expand(found.length > 0);
-        field.removeAttribute("aria-activedescendant");
-      }, 60);
-    };
-    // Handles a key. Returns whether the list has used it.
-    const key = (event) => {
-      const up = event.key === "ArrowUp", down = event.key === "ArrowDown";
-      if (event.key === " " && event.ctrlKey) {
-        suggest(true);
-      } else if (list.hidden) {
-        return false;
-      } else if (up || down) {
-        // Ignore late answers while the reader selects. Otherwise Enter could insert another word.
-        clearTimeout(wait); asked++;
-        const last = found.length - 1;
-        if (down) choose(chosen === last ? 0 : chosen + 1);
-        else choose(chosen <= 0 ? last : chosen - 1);
-      } else if (event.key === "Tab" && !event.shiftKey) {
-        if (extend && chosen < 0 && found.length > 1) extend(found);
-        else pick(Math.max(chosen, 0));
-      } else if (event.key === "Enter" && chosen >= 0) {
-        pick(chosen);
-      } else if (event.key === "Escape") {
-        close();
-      } else {
-        return false;
-      }
-      event.preventDefault();
-      return true;
-    };
-    field.addEventListener("blur", close);
-    return { close, suggest, key };
-  };
-  window.petrel = { find, offer, parse }; // For forms.js.
-
-  // --- The command line.
-  const composer = find("form[data-composer]");
-  if (!composer) return;
-  const input = composer.elements.namedItem("text");
-  const lines = all("[data-message][data-mine] [data-line]").map((line) => line.textContent);
-  let past = lines.length, draft = "";
-  const put = (text) => { input.value = text; input.setSelectionRange(text.length, text.length); };
-
-  // Sends a typed command or the command of a button. Returns whether the server has accepted it.
-  const send = async (form, text) => {
-    const pending = find("#pending").content.firstElementChild.cloneNode(true);
-    find("[data-line]", pending).textContent = text;
-    find(".welcome")?.remove();
-    messages.append(pending);
-    find(".stream").scrollTop = 0;
-    const answer = post(form);
-    nextKey(form);
-    try {
-      const said = await answer;
-      if (said?.line) upsert(parse(said.line));
-      pending.remove();
-      if (said?.whisper) { const whisper = parse(said.whisper); localise(whisper); messages.append(whisper); }
-      return true;
-    } catch (error) {
-      find(".said", pending)?.append(fault(error));
-      pending.classList.remove("pending");
-      pending.removeAttribute("data-pending");
-      return false;
-    }
-  };
-  composer.addEventListener("submit", async (event) => {
-    event.preventDefault();
-    const text = input.value.trim();
-    if (!text) return;
-    options.close();
-    lines.push(text);
-    past = lines.length;
-    const key = composer.elements.namedItem("key"), used = key.value, sent = send(composer, text);
-    put("");
-    // Keep the key, so that a retry does not run the command twice.
-    if (!await sent && !input.value) { put(text); key.value = used; }
-  });
-  document.addEventListener("submit", (event) => {
-    const form = event.target;
-    if (!form.matches("form.command")) return;
-    event.preventDefault();
-    send(form, form.elements.namedItem("text").value);
-    form.closest("[data-whisper]")?.remove(); // Remove the error message.
-  });
-
-  // The text after the cursor.
-  const rest = () => input.value.slice(input.selectionStart);
-  const complete = async () => {
-    const query = new URLSearchParams({ room: composer.elements.namedItem("room").value, text: input.value.slice(0, input.selectionStart), rest: rest() });
-    const answer = await fetch(`/complete?${query}`, { headers: { Accept: "application/json" } }).catch(() => null);
-    return answer?.ok && (await answer.json()).filter((option) => option.line.trimEnd() !== input.value.trimEnd());
-  };
-  const insert = ({ line }) => {
-    input.value = line + rest();
-    input.setSelectionRange(line.length, line.length);
-    options.suggest();
-  };
-  // Inserts only what all completions have in common, so that Tab never chooses a cluster.
-  const extend = (found) => {
-    let { line } = found[0];
-    while (!found.every((other) => other.line.startsWith(line))) line = line.slice(0, -1);
-    if (line.length > input.selectionStart) insert({ line });
-  };
-  const options = offer(input, find("#options"), complete, insert, extend);
-  input.addEventListener("input", () => { past = lines.length; if (input.value.trim()) options.suggest(); else options.close(); });
-  input.addEventListener("keydown", (event) => {
-    if (event.isComposing || options.key(event)) return;
-    const up = event.key === "ArrowUp", down = event.key === "ArrowDown";
-    if (up && past > 0) {
-      event.preventDefault();
-      if (past === lines.length) draft = input.value;
-      put(lines[--past]);
-    } else if (down && past < lines.length) {
-      event.preventDefault();
-      past++;
-      put(past === lines.length ? draft : lines[past]);
-    }
-  });
-  if (matchMedia("(pointer: fine)").matches) input.focus();
+  // For the other scripts.
+  window.petrel = { find, all, parse, localise, post, fault, nextKey, upsert };
 })();

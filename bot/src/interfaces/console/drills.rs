@@ -1,6 +1,6 @@
 //! The pages of drills and their reports.
 
-use super::{draw::drill, problem::Problem, viewer::Viewer};
+use super::{draw::drill, problem::ErrorPage, viewer::Viewer};
 use crate::{app::App, workers::drill as reports};
 use axum::extract::{Path, State};
 use jiff::Timestamp;
@@ -10,7 +10,7 @@ use maud::Markup;
 const PAGE: u32 = 50;
 
 /// Handles `GET /drills`.
-pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Markup, Problem> {
+pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Markup, ErrorPage> {
     let all = reports::newest(&app, &viewer.who(), PAGE, Timestamp::now()).await?;
     Ok(drill::list(&viewer, &all))
 }
@@ -20,8 +20,8 @@ pub(super) async fn one(
     State(app): State<App>,
     viewer: Viewer,
     Path(id): Path<String>,
-) -> Result<Markup, Problem> {
-    const NO_SUCH: Problem = Problem::NotFound("This drill does not exist or has not started.");
+) -> Result<Markup, ErrorPage> {
+    const NO_SUCH: ErrorPage = ErrorPage::NotFound("This drill does not exist or has not started.");
     let id = id.parse().map_err(|_| NO_SUCH)?;
     let now = Timestamp::now();
     let report = reports::report_for(&app, &viewer.who(), id, now).await?.ok_or(NO_SUCH)?;

@@ -1,6 +1,6 @@
 //! Protects forms against cross-site request forgery: only pages of the same session can send them.
 
-use super::problem::Problem;
+use super::problem::ErrorPage;
 use super::viewer::{Holder, Viewer};
 use crate::{app::App, interfaces::server::KnownSender};
 use axum::body::Bytes;
@@ -9,12 +9,12 @@ use axum::http::{HeaderMap, header};
 use serde::{Deserialize, de::DeserializeOwned};
 use subtle::ConstantTimeEq;
 
-/// A form with the origin of the console and the CSRF token of the session.
+/// A submitted form whose origin and CSRF token have been verified.
 #[derive(Debug)]
-pub struct Signed<T, By = Viewer>(pub By, pub T);
+pub struct VerifiedForm<T, By = Viewer>(pub By, pub T);
 
 /// A person with a session.
-pub trait SignedIn: FromRequestParts<App, Rejection = Problem> + Send {
+pub trait SignedIn: FromRequestParts<App, Rejection = ErrorPage> + Send {
     /// The CSRF token that all forms of the session send.
     fn csrf(&self) -> &str;
 }
@@ -32,30 +32,31 @@ impl SignedIn for Holder {
 }
 
 #[derive(Deserialize)]
-struct Form<T> {
+struct FormWithToken<T> {
     csrf: String,
     #[serde(flatten)]
     fields: T,
 }
 
-impl<T: DeserializeOwned, By: SignedIn> FromRequest<App> for Signed<T, By> {
-    type Rejection = Problem;
+impl<T: DeserializeOwned, By: SignedIn> FromRequest<App> for VerifiedForm<T, By> {
+    type Rejection = ErrorPage;
 
-    async fn from_request(request: Request, app: &App) -> Result<Self, Problem> {
+    async fn from_request(request: Request, app: &App) -> Result<Self, ErrorPage> {
         if !same_origin(request.headers()) {
-            return Err(Problem::Forged);
+            return Err(ErrorPage::Forged);
         }
         let (mut parts, body) = request.into_parts();
         let by = By::from_request_parts(&mut parts, app).await?;
         KnownSender::confirm(&parts.extensions);
         let body = Bytes::from_request(Request::from_parts(parts.clone(), body), app);
-        let body = body.await.map_err(|error| Problem::Bad(error.to_string()))?;
-        let form = axum::Form::<Form<T>>::from_request(Request::from_parts(parts, body.into()), app).await;
-        let axum::Form(form) = form.map_err(|error| Problem::Bad(error.to_string()))?;
+        let body = body.await.map_err(|error| ErrorPage::Bad(error.to_string()))?;
+        let form =
+            axum::Form::<FormWithToken<T>>::from_request(Request::from_parts(parts, body.into()), app).await;
+        let axum::Form(form) = form.map_err(|error| ErrorPage::Bad(error.to_string()))?;
         if !bool::from(form.csrf.as_bytes().ct_eq(by.csrf().as_bytes())) {
-            return Err(Problem::Forged);
+            return Err(ErrorPage::Forged);
         }
-        Ok(Signed(by, form.fields))
+        Ok(VerifiedForm(by, form.fields))
     }
 }
 

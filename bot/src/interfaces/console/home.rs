@@ -1,7 +1,7 @@
 //! The home page: open incidents, requests that need approval, recent changes, and the clusters.
 
 use super::draw::home::{HomePage, RunsOutIn};
-use super::problem::Problem;
+use super::problem::ErrorPage;
 use super::viewer::Viewer;
 use crate::app::App;
 use actions::cluster::Cluster;
@@ -29,7 +29,7 @@ const CHANGES: [RequestState; 7] = [
     RequestState::Unknown,
 ];
 
-pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Markup, Problem> {
+pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Markup, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
     let in_states =
         |states: Vec<RequestState>| RequestFilter { states, limit: ROWS, ..RequestFilter::default() };
@@ -76,7 +76,7 @@ pub(super) async fn runs_out(app: &App, who: &Who, cluster: &Cluster, now: Times
         app.may_query(who, &access, now).is_ok()
     };
     let shown = found.iter().filter(|one| may_see(&one.namespace)).map(async |one| {
-        // Prometheus does not know the reader, so check their permissions in the cluster itself.
+        // Prometheus has no per-user permissions, so check the reader's RBAC in the cluster.
         let may_list = match &one.namespace {
             Some(namespace) if cluster.user().is_some() => {
                 app.snapshots.may_list(&cluster, "PersistentVolumeClaim", Some(namespace), PATIENCE).await

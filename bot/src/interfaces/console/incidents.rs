@@ -3,7 +3,7 @@
 use super::draw::card::{Clicks, card};
 use super::draw::layout::{Here, page};
 use super::draw::{self, incident as drawn};
-use super::problem::Problem;
+use super::problem::ErrorPage;
 use super::requests::{choice, end_of_day};
 use super::rooms::card_with_room;
 use super::viewer::Viewer;
@@ -58,7 +58,7 @@ pub(super) async fn list(
     viewer: Viewer,
     Query(asked): Query<IncidentsPageQuery>,
     headers: HeaderMap,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     let all = asked.show == "all";
     let (who, now) = (viewer.who(), Timestamp::now());
     let is_filtered = [&asked.cluster, &asked.person, &asked.until].iter().any(|field| !field.is_empty());
@@ -135,14 +135,14 @@ fn end_words(end: &str) -> String {
     }
 }
 
-pub(super) const NO_SUCH: Problem = Problem::NotFound("This incident does not exist.");
+pub(super) const NO_SUCH: ErrorPage = ErrorPage::NotFound("This incident does not exist.");
 
 /// Handles `GET /incidents/{id}`, with a complete or a short id.
 pub(super) async fn one(
     State(app): State<App>,
     viewer: Viewer,
     Path(id): Path<String>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ErrorPage> {
     let Ok(id) = id.parse::<IncidentId>() else {
         let short = id.len() == 8 && id.bytes().all(|b| b.is_ascii_hexdigit());
         let found = if short { app.ledger.find_incident(&id).await? } else { Vec::new() };

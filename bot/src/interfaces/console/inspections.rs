@@ -1,9 +1,9 @@
 //! The pages `/inspections` and `/inspections/{cluster}`: findings of inspections, also as a file.
 
 use super::cluster::known;
-use super::draw::findings::{self, Report};
+use super::draw::findings::{self, FindingsReport};
 use super::draw::layout::{Here, page};
-use super::problem::Problem;
+use super::problem::ErrorPage;
 use super::viewer::Viewer;
 use crate::app::App;
 use axum::Json;
@@ -17,12 +17,12 @@ use serde::Deserialize;
 #[derive(Deserialize)]
 pub(super) struct ReportQuery {
     #[serde(default, rename = "as")]
-    format: Option<Format>,
+    format: Option<ReportFormat>,
 }
 
 #[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Format {
+enum ReportFormat {
     Html,
     Json,
 }
@@ -35,8 +35,8 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Markup {
         &viewer,
         html! {
             h1 { "Inspections" }
-            p { "Inspections look for trouble in a cluster before something breaks. To run them regularly, write an "
-                code { "inspection" } " into your rules." }
+            p { "Inspections look for trouble in a cluster before something breaks. To run them regularly, add an "
+                code { "inspection" } " to your rules." }
             ul.list { @for name in &clusters { li {
                 a href={ "/inspections/" (name) } { (name) }
                 a.button href={ "/commands/inspect?cluster=" (name) } aria-label={ "Inspect " (name) } { "Inspect" }
@@ -50,15 +50,15 @@ pub(super) async fn one(
     viewer: Viewer,
     Path(name): Path<String>,
     Query(ReportQuery { format }): Query<ReportQuery>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
-    known(&app, &who, &name, now).ok_or(Problem::NotFound("This cluster does not exist."))?;
+    known(&app, &who, &name, now).ok_or(ErrorPage::NotFound("This cluster does not exist."))?;
     let results = app.findings_for(&who, &name, now).await?;
-    let report = Report { cluster: &name, results: &results, has_links: format.is_none() };
+    let report = FindingsReport { cluster: &name, results: &results, has_links: format.is_none() };
     let file = |end: &str| (CONTENT_DISPOSITION, format!("attachment; filename=\"inspection-{name}.{end}\""));
     Ok(match format {
-        Some(Format::Json) => ([file("json")], Json(&results)).into_response(),
-        Some(Format::Html) => {
+        Some(ReportFormat::Json) => ([file("json")], Json(&results)).into_response(),
+        Some(ReportFormat::Html) => {
             let kind = (CONTENT_TYPE, "text/html; charset=utf-8".to_string());
             ([kind, file("html")], findings::file(&report).into_string()).into_response()
         }

@@ -1,16 +1,16 @@
 //! Links to filled forms of the commands that apply to an object.
 
 use super::address;
-use super::draw::object::Link;
+use super::draw::object::CommandLink;
 use super::rooms::{offers, rooms};
 use super::viewer::Viewer;
 use crate::app::App;
 use actions::catalogue::catalogue;
 use ledger::Target;
 
-type Fields = &'static [(&'static str, &'static str)];
+type FormValues = &'static [(&'static str, &'static str)];
 /// Frequent commands, each with its label and further fields of its form.
-const USUAL: [(&str, &str, Fields); 7] = [
+const USUAL: [(&str, &str, FormValues); 7] = [
     ("restart", "Restart", &[]),
     ("scale", "Scale", &[]),
     ("rollback", "Roll back", &[]),
@@ -19,16 +19,16 @@ const USUAL: [(&str, &str, Fields); 7] = [
     ("drain", "Drain", &[]),
     ("apply", "Apply files", &[]),
 ];
-/// Kinds of objects for which there are queries of metrics.
+/// Kinds of objects that have metrics.
 pub const MEASURED: [&str; 4] = ["Deployment", "StatefulSet", "DaemonSet", "Namespace"];
 const WITH_LOGS: [&str; 5] = ["Deployment", "StatefulSet", "DaemonSet", "Pod", "Job"];
 
 /// Returns links to frequent commands about an object, then to all other commands for it.
-pub fn links(app: &App, viewer: &Viewer, target: &Target) -> (Vec<Link>, Vec<Link>) {
+pub fn links(app: &App, viewer: &Viewer, target: &Target) -> (Vec<CommandLink>, Vec<CommandLink>) {
     let typed = format!("{}/{}", target.kind.to_ascii_lowercase(), target.name);
     let link = |command: &str, label: &str, about: &str, fields: &[(&str, &str)]| {
         let address = address::command(command, &target.cluster, target.namespace.as_deref(), &typed, fields);
-        Link { address, label: label.into(), about: about.into() }
+        CommandLink { address, label: label.into(), about: about.into() }
     };
     let is_taken = |command: &str| rooms(app, viewer).any(|room| room.takes(command));
     let fitting: Vec<_> = catalogue()

@@ -3,10 +3,10 @@
 //! lost notifications, it reads everything that changed since its last event.
 
 use super::{
-    draw::{card::Clicks, layout, message, message::Reader},
+    draw::{card::Clicks, layout, message, message::RoomReader},
     incidents,
     menu::Menu,
-    problem::Problem,
+    problem::ErrorPage,
     readable::message_for,
     requests, rooms,
     viewer::Viewer,
@@ -42,9 +42,9 @@ use tokio_stream::wrappers::ReceiverStream;
 
 /// Maximum number of open streams per person, over all tabs and devices.
 const MOST_STREAMS: usize = 12;
-/// After lost notifications, also send changes from this time before the last event. Clocks of
-/// replicas differ, and a transaction can commit later than its timestamp. Sending a change twice
-/// is harmless.
+/// How far before the last event a stream resumes after lost notifications. Clocks of replicas
+/// differ, and a transaction can commit later than its timestamp. Sending a change twice is
+/// harmless.
 const LOOK_BACK: SignedDuration = SignedDuration::from_secs(60);
 /// Maximum number of changes to send after lost notifications.
 const CATCH_UP: u32 = 200;
@@ -107,7 +107,7 @@ pub(super) async fn events(
     viewer: Viewer,
     headers: HeaderMap,
     Query(subject): Query<StreamQuery>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
     let watched = match (&subject.room, subject.request, subject.incident) {
         (Some(room), None, None) => OpenPage::Room(rooms::place(&app, &viewer, room)?),
@@ -121,14 +121,14 @@ pub(super) async fn events(
         }
         (None, None, None) => OpenPage::Menu,
         _ => {
-            return Err(Problem::Bad(
+            return Err(ErrorPage::Bad(
                 "The address can have only one of ?room=, ?request= and ?incident=".into(),
             ));
         }
     };
     let seat = streams
         .seat(&viewer.name)
-        .ok_or(Problem::TooMany("You have too many pages open. Close some of them."))?;
+        .ok_or(ErrorPage::TooMany("You have too many pages open. Close some of them."))?;
     // A browser that reconnects sends the id of its last event.
     let resumed = headers.get("last-event-id").and_then(|id| id.to_str().ok()?.parse().ok());
     let seen = resumed.or(subject.since).and_then(|micros| Timestamp::from_microsecond(micros).ok());
@@ -136,7 +136,7 @@ pub(super) async fn events(
     let wakes = app.ledger.wakes();
     let (out, events) = mpsc::channel(16);
     let seen = seen.unwrap_or_else(Timestamp::now);
-    let feed = Feed { app, viewer, watched, seen, shown: None, wakes, out };
+    let feed = PageStream { app, viewer, watched, seen, shown: None, wakes, out };
     tokio::spawn(async move {
         feed.run().await;
         drop(seat);
@@ -155,7 +155,7 @@ enum OpenPage {
     Menu,
 }
 
-struct Feed {
+struct PageStream {
     app: App,
     viewer: Viewer,
     watched: OpenPage,
@@ -173,7 +173,7 @@ enum Browser {
     Gone,
 }
 
-impl Feed {
+impl PageStream {
     /// Runs until the browser disconnects, the session or the process ends, or the database fails.
     /// The browser then reconnects and gets the missed changes.
     async fn run(mut self) {
@@ -202,7 +202,7 @@ impl Feed {
         loop {
             let changed = tokio::select! {
                 changed = self.changed() => changed,
-                () = old_menu.next() => Some(Changed::Menu),
+                () = old_menu.next() => Some(PageChange::Menu),
             };
             let Some(changed) = changed else { return Ok(()) };
             // Stop if the person has signed out or is no longer in the policy file.
@@ -215,16 +215,16 @@ impl Feed {
                 return Ok(());
             }
             let sent = match changed {
-                Changed::Anything => self.catch_up().await?,
-                Changed::Messages(ids) => self.messages(ids).await?,
-                Changed::Request => self.request().await?,
-                Changed::Incident => {
+                PageChange::Anything => self.catch_up().await?,
+                PageChange::Messages(ids) => self.messages(ids).await?,
+                PageChange::Request => self.request().await?,
+                PageChange::Incident => {
                     tokio::time::sleep(COLLECT).await;
                     // Subscribe again before reading, so that the page misses no change.
                     self.wakes = self.wakes.resubscribe();
                     self.incident().await?
                 }
-                Changed::Menu => self.menu().await?,
+                PageChange::Menu => self.menu().await?,
             };
             if sent == Browser::Gone {
                 return Ok(());
@@ -234,27 +234,27 @@ impl Feed {
 
     /// Waits for a change that concerns this page, and combines all notifications that have
     /// arrived.
-    async fn changed(&mut self) -> Option<Changed> {
+    async fn changed(&mut self) -> Option<PageChange> {
         let mut ids = BTreeSet::new();
         let mut wake = self.wakes.recv().await;
         loop {
             match (wake, &self.watched) {
                 (Err(RecvError::Closed), _) => return None,
-                (Err(RecvError::Lagged(_)) | Ok(Wake::Lost), _) => return Some(Changed::Anything),
+                (Err(RecvError::Lagged(_)) | Ok(Wake::Lost), _) => return Some(PageChange::Anything),
                 (Ok(Wake::Room { place, message }), OpenPage::Room(mine)) if place == *mine => {
                     ids.insert(message);
                 }
                 (Ok(Wake::Request(changed)), OpenPage::Request(mine)) if changed == *mine => {
-                    return Some(Changed::Request);
+                    return Some(PageChange::Request);
                 }
-                (Ok(Wake::Event | Wake::Card), OpenPage::Incident(_)) => return Some(Changed::Incident),
+                (Ok(Wake::Event | Wake::Card), OpenPage::Incident(_)) => return Some(PageChange::Incident),
                 (Ok(_), _) => {}
             }
             wake = match self.wakes.try_recv() {
                 Ok(next) => Ok(next),
                 Err(broadcast::error::TryRecvError::Lagged(n)) => Err(RecvError::Lagged(n)),
                 Err(_) if ids.is_empty() => self.wakes.recv().await,
-                Err(_) => return Some(Changed::Messages(ids)),
+                Err(_) => return Some(PageChange::Messages(ids)),
             };
         }
     }
@@ -299,7 +299,7 @@ impl Feed {
     async fn message(&mut self, one: &RoomMessage) -> Browser {
         let clicks =
             Clicks { csrf: self.viewer.csrf.clone(), room: one.place.room().to_string(), from: "room" };
-        let reader = Reader { actor: &self.viewer.actor, clicks, notice: None };
+        let reader = RoomReader { actor: &self.viewer.actor, clicks, notice: None };
         let html = message::message(one, &reader).into_string();
         self.draw(changed_at(one), html).await
     }
@@ -332,7 +332,7 @@ impl Feed {
         }
         self.viewer.menu = fresh;
         let data = json!({ "html": layout::menu(&self.viewer.menu, None).into_string() }).to_string();
-        // Send no event id, because the menu does not show how current the rest of the page is.
+        // Send no event id. Otherwise a reconnect would resume from it and skip page changes.
         Ok(match self.out.send(Ok(Event::default().event("menu").data(data))).await {
             Ok(()) => Browser::Connected,
             Err(_) => Browser::Gone,
@@ -350,7 +350,7 @@ impl Feed {
     }
 }
 
-enum Changed {
+enum PageChange {
     Anything,
     Messages(BTreeSet<i64>),
     Request,

@@ -1,8 +1,8 @@
 //! The endpoint `/manifests` helps people to write manifests for `apply`.
 
-use super::{draw::command::problems, form::Signed, problem::Problem, rooms};
+use super::{draw::command::problems, form::VerifiedForm, problem::ErrorPage, rooms};
 use crate::{access::guard, app::App, commands::line};
-use actions::schema::{self, Choice};
+use actions::schema::{self, FieldSuggestion};
 use axum::{Json, extract::State};
 use jiff::Timestamp;
 use maud::{Markup, html};
@@ -26,8 +26,8 @@ pub(super) struct EditorText {
 /// Returns completions at the cursor, and the mistakes in the manifest.
 pub(super) async fn help(
     State(app): State<App>,
-    Signed(viewer, EditorText { room, cluster, before, after }): Signed<EditorText>,
-) -> Result<Json<Value>, Problem> {
+    VerifiedForm(viewer, EditorText { room, cluster, before, after }): VerifiedForm<EditorText>,
+) -> Result<Json<Value>, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
     let place = rooms::place(&app, &viewer, &room)?;
     let clusters = app.clusters_for(&who, now);
@@ -36,7 +36,7 @@ pub(super) async fn help(
         return Ok(answer(&[], html! { p.small { "Choose a cluster to see suggestions and mistakes." } }));
     };
     let cluster = app.cluster_for(&who, &guard::cluster(cluster), now);
-    let cluster = cluster.map_err(|refusal| Problem::Bad(refusal.to_string()))?;
+    let cluster = cluster.map_err(|refusal| ErrorPage::Bad(refusal.to_string()))?;
     let file = format!("{}{after}", finished(&before, &after));
     let Some((known, served)) = app.snapshots.schemas(&cluster, &file, PATIENCE).await else {
         let silent = "There are no suggestions, because the cluster does not answer.";
@@ -46,7 +46,7 @@ pub(super) async fn help(
         answer(&schema::complete(&before, &after, &known, &served), problems(&schema::check(&file, &known)))
     };
     // Use a blocking thread, because checking a long file takes seconds.
-    tokio::task::spawn_blocking(read).await.map_err(|_| Problem::Died)
+    tokio::task::spawn_blocking(read).await.map_err(|_| ErrorPage::Died)
 }
 
 /// Returns the text before the cursor without an unfinished field name. An unfinished name makes
@@ -59,6 +59,6 @@ fn finished<'a>(before: &'a str, after: &str) -> &'a str {
     if is_field { start } else { before }
 }
 
-fn answer(choices: &[Choice], problems: Markup) -> Json<Value> {
+fn answer(choices: &[FieldSuggestion], problems: Markup) -> Json<Value> {
     Json(json!({ "choices": choices, "problems": problems.into_string() }))
 }

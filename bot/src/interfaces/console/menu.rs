@@ -19,7 +19,7 @@ const NEWEST: u32 = 20;
 pub struct Menu {
     /// Entries that need the person's attention, most urgent first.
     pub needs: Vec<Need>,
-    /// Unread lines about the person's own requests, such as results.
+    /// Unread messages about the person's own requests, such as results.
     pub news: Vec<Need>,
     /// The rooms, each with whether it has new messages.
     pub rooms: Vec<(String, bool)>,
@@ -67,9 +67,8 @@ impl Need {
         Need { link: format!("/requests/{}", request.id), verb: verb.into(), what, cluster }
     }
 
-    /// Returns an entry for the result of the person's own request, or for a new approval that it
-    /// needs. The entry links to the message in its room, and disappears once the person has read
-    /// it.
+    /// Returns a menu entry when the person's own request has ended or needs a new approval. The
+    /// entry links to the message in its room, and disappears once the person has read it.
     fn news(message: &RoomMessage, who: &Who) -> Option<Need> {
         let card: Card = serde_json::from_value(message.card.clone()?).ok()?;
         let is_own = card.guard.asker.as_ref() == Some(&who.person);

@@ -53,7 +53,7 @@ use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
 use axum::{Extension, Router, middleware};
 pub use oidc::check as check_identity_provider;
-use problem::Problem;
+use problem::ErrorPage;
 use std::sync::Arc;
 
 /// Maximum size of a form in bytes.
@@ -103,10 +103,10 @@ pub fn router() -> Router<App> {
         .route("/people/link", post(stranger::link))
         .route("/pictures/{file}", get(picture::file))
         .route("/static/{file}", get(assets::file))
-        .fallback(|| async { Problem::NotFound("This page does not exist.") })
+        .fallback(|| async { ErrorPage::NotFound("This page does not exist.") })
         .layer(DefaultBodyLimit::max(FORM_BYTES))
         .layer(Extension(Arc::new(sign_in::Failures::default())))
-        .layer(Extension(oidc::Known::default()))
+        .layer(Extension(oidc::Discovery::default()))
         .layer(Extension(Arc::new(live::Streams::default())))
         .layer(middleware::from_fn(guard::headers))
 }

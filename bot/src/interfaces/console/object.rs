@@ -6,7 +6,7 @@ use super::charts::Period;
 use super::cluster::{happened, known};
 use super::draw::object::Object;
 use super::links::{MEASURED, links};
-use super::problem::Problem;
+use super::problem::ErrorPage;
 use super::query::ask;
 use super::viewer::Viewer;
 use crate::{app::App, timeline::TimelineSubject};
@@ -16,14 +16,14 @@ use jiff::Timestamp;
 use ledger::Target;
 use maud::Markup;
 
-const NO_SUCH: Problem = Problem::NotFound("This object does not exist.");
+const NO_SUCH: ErrorPage = ErrorPage::NotFound("This object does not exist.");
 
 pub(super) async fn page(
     State(app): State<App>,
     viewer: Viewer,
     Path((cluster, namespace, kind, name)): Path<(String, String, String, String)>,
     Query(period): Query<Period>,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
     let found = known(&app, &who, &cluster, now).ok_or(NO_SUCH)?;
     let kind = by_word(&kind).ok_or(NO_SUCH)?;
@@ -38,7 +38,7 @@ pub(super) async fn page(
     let mut place = vec!["-c", target.cluster.as_str()];
     place.extend(target.namespace.iter().flat_map(|namespace| ["-n", namespace.as_str()]));
     let words = |command| [vec![command, typed.as_str()], place.clone()].concat();
-    // Ask for a period, because Petrel's own history answers such a query immediately.
+    // With `--since`, Petrel reads the events from its database and does not wait for the cluster.
     let (describe, events) = (words("describe"), [words("events"), vec!["--since", "1h"]].concat());
     let subject = TimelineSubject::of(&target);
     let (state, events, happened) = futures::join!(

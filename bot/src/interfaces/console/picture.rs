@@ -1,6 +1,6 @@
 //! The endpoints `/pictures/{id}.svg` and `.png` return the pictures on cards.
 
-use super::{problem::Problem, viewer::Viewer};
+use super::{problem::ErrorPage, viewer::Viewer};
 use crate::{access::guard::Guard, app::App};
 use axum::extract::{Path, State};
 use axum::http::header;
@@ -11,8 +11,8 @@ pub(super) async fn file(
     State(app): State<App>,
     viewer: Viewer,
     Path(file): Path<String>,
-) -> Result<Response, Problem> {
-    let none = || Problem::NotFound("This picture does not exist. Petrel deletes pictures after 90 days.");
+) -> Result<Response, ErrorPage> {
+    let none = || ErrorPage::NotFound("This picture does not exist. Petrel deletes pictures after 90 days.");
     let (id, ending) = file.split_once('.').ok_or_else(none)?;
     let picture = app.ledger.picture(id.parse().map_err(|_| none())?).await?.ok_or_else(none)?;
     let guard = serde_json::from_value(picture.guard).unwrap_or_else(|_| Guard::everything());

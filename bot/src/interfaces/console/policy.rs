@@ -1,11 +1,11 @@
 //! The page `/policy`: people, the policy file, and explanations of the policy's decisions.
 
 use super::draw::layout::{Here, page};
-use super::problem::Problem;
+use super::problem::ErrorPage;
 use super::viewer::Viewer;
 use crate::app::App;
 use crate::cards::visible;
-use crate::commands::explain::{Explained, explain};
+use crate::commands::explain::{ExplanationText, explain};
 use crate::commands::line;
 use axum::extract::{Query, State};
 use jiff::Timestamp;
@@ -27,10 +27,10 @@ pub(super) async fn page_of(
     State(app): State<App>,
     viewer: Viewer,
     Query(asked): Query<ExplainForm>,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
-    // Restrict this page, because the file names clusters, and a plan shows what another person may
-    // read.
+    // Restrict this page, because the policy file names clusters, and testing a command as another
+    // person reveals what that person may read.
     let may_read = app.may_read_everything(&who, now);
     let explained = answer(&app, &viewer, &asked, may_read, now).await?;
     let policy = app.policy.current();
@@ -44,7 +44,7 @@ pub(super) async fn page_of(
             section aria-labelledby="explain" {
                 h2 id="explain" { "What would policy decide?" }
                 form.fields action="/policy" {
-                    label { span { "Command. Nothing is changed or requested." }
+                    label { span { "Command to test (Petrel does not run it)" }
                         input name="command" value=(visible::line(&asked.command)) required maxlength="2000" autocapitalize="none" spellcheck="false"
                             placeholder="restart deploy/checkout -n shop -c prod-eu";
                     }
@@ -83,8 +83,10 @@ pub(super) async fn page_of(
                 p.small { "Version " code.id data-copy { (policy.version()) } }
                 @match &file {
                     Some(text) => pre.code tabindex="0" { (visible::block(text)) },
-                    None if may_read => p.empty { "The file on disk is not the policy in force. The log says what is wrong with it." },
-                    None => p.empty { "The file covers all clusters, and policy does not let you read all of them." },
+                    None if may_read => p.empty {
+                        "The file on disk differs from the active policy. See Petrel's log for errors."
+                    },
+                    None => p.empty { "To see the policy file, you need the permission to read all clusters." },
                 }
             }
         },
@@ -101,14 +103,14 @@ async fn answer(
     asked: &ExplainForm,
     may_read: bool,
     now: Timestamp,
-) -> Result<Option<Explained>, Problem> {
+) -> Result<Option<ExplanationText>, ErrorPage> {
     if asked.command.trim().is_empty() {
         return Ok(None);
     }
     let actor: Actor =
-        chosen(asked, viewer).parse().map_err(|_| Problem::Bad("This is not an identity.".into()))?;
+        chosen(asked, viewer).parse().map_err(|_| ErrorPage::Bad("This identity is not valid.".into()))?;
     if actor != viewer.actor && !may_read {
-        return Err(Problem::Bad("You can ask this only for yourself.".into()));
+        return Err(ErrorPage::Bad("You can test commands only as yourself.".into()));
     }
     let clusters = app.clusters_for(&viewer.who(), now);
     let context = line::context(app, None, &clusters);

@@ -10,7 +10,7 @@ use ledger::LedgerError;
 use maud::html;
 
 #[derive(Debug)]
-pub enum Problem {
+pub enum ErrorPage {
     /// The person has to sign in first. They then continue to this path.
     SignIn(String),
     /// The browser did not send the cookie, because the link is on another site. See
@@ -31,16 +31,16 @@ pub enum Problem {
     Died,
 }
 
-impl From<LedgerError> for Problem {
+impl From<LedgerError> for ErrorPage {
     fn from(error: LedgerError) -> Self {
-        Problem::Ledger(error)
+        ErrorPage::Ledger(error)
     }
 }
 
-impl IntoResponse for Problem {
+impl IntoResponse for ErrorPage {
     fn into_response(self) -> Response {
         let (status, title, text) = match self {
-            Problem::SignIn(to) => {
+            ErrorPage::SignIn(to) => {
                 let onward = if to == "/" {
                     String::new()
                 } else {
@@ -48,24 +48,24 @@ impl IntoResponse for Problem {
                 };
                 return Redirect::to(&format!("/sign-in{onward}")).into_response();
             }
-            Problem::Hop(to) => return layout::hop(&to).into_response(),
-            Problem::SignedOut => {
+            ErrorPage::Hop(to) => return layout::hop(&to).into_response(),
+            ErrorPage::SignedOut => {
                 (StatusCode::UNAUTHORIZED, "Signed out", "Your session has ended. Sign in again.".into())
             }
-            Problem::Stranger(holder) => {
+            ErrorPage::Stranger(holder) => {
                 let page = stranger::page(&holder, None);
                 return (StatusCode::FORBIDDEN, [(header::CACHE_CONTROL, "no-store")], page).into_response();
             }
-            Problem::Forged => (
+            ErrorPage::Forged => (
                 StatusCode::FORBIDDEN,
                 "Page out of date",
                 "Nothing was done, because this form is not from your current session. Load the page again."
                     .into(),
             ),
-            Problem::Bad(why) => (StatusCode::BAD_REQUEST, "Invalid request", why),
-            Problem::NotFound(what) => (StatusCode::NOT_FOUND, "Not found", what.into()),
-            Problem::TooMany(what) => (StatusCode::TOO_MANY_REQUESTS, "Too many requests", what.into()),
-            Problem::Ledger(error) => {
+            ErrorPage::Bad(why) => (StatusCode::BAD_REQUEST, "Invalid request", why),
+            ErrorPage::NotFound(what) => (StatusCode::NOT_FOUND, "Not found", what.into()),
+            ErrorPage::TooMany(what) => (StatusCode::TOO_MANY_REQUESTS, "Too many requests", what.into()),
+            ErrorPage::Ledger(error) => {
                 tracing::error!(
                     error = &error as &dyn std::error::Error,
                     "the console cannot read the database"
@@ -76,7 +76,7 @@ impl IntoResponse for Problem {
                     if passing { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::INTERNAL_SERVER_ERROR };
                 (status, "Database unavailable", text.into())
             }
-            Problem::Died => (
+            ErrorPage::Died => (
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "Internal error",
                 "Petrel has stored your command and will try again in a moment. Watch the room.".into(),

@@ -2,7 +2,7 @@
 //! repeats them.
 
 use crate::app::App;
-use crate::commands::grammar::{self, Context, Line};
+use crate::commands::grammar::{self, Line, ParseContext};
 use crate::commands::line::access_of;
 use actions::policy::Who;
 use actions::query::Answer;
@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub async fn ask(app: &App, who: &Who, words: &[&str], now: Timestamp) -> Result<Answer, String> {
     let words: Vec<String> = words.iter().map(ToString::to_string).collect();
     let (clusters, hidden) = app.clusters_for(who, now);
-    let context = Context { clusters: &clusters, hidden: &hidden, ..Context::default() };
+    let context = ParseContext { clusters: &clusters, hidden: &hidden, ..ParseContext::default() };
     let line = match grammar::parse(&grammar::join(&words), &context) {
         Ok(Line::Query(line)) => line,
         Ok(_) => return Err("This is not a query.".into()),

@@ -1,7 +1,7 @@
 //! The pages `/releases` and `/releases/{namespace}/{name}`: Helm releases on all clusters.
 
 use super::draw::release::{self, Forms, Installed};
-use super::problem::Problem;
+use super::problem::ErrorPage;
 use super::rooms::offers;
 use super::viewer::Viewer;
 use crate::app::App;
@@ -22,9 +22,9 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// Maximum number of workloads to search for the state of the releases.
 const MOST: u32 = 10_000;
 
-const NO_SUCH: Problem = Problem::NotFound("There is no such release, or you may not see it.");
+const NO_SUCH: ErrorPage = ErrorPage::NotFound("There is no such release, or you may not see it.");
 
-pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Markup, Problem> {
+pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Markup, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
     let (names, _) = app.clusters_for(&who, now);
     let policy = app.policy.current();
@@ -33,7 +33,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Marku
         let cluster = identity::cluster_for(&who.person, &policy, &cluster);
         let cluster = cluster.map_err(|error| error.to_string())?;
         let read = app.snapshots.releases(&cluster, PATIENCE).await;
-        let revisions = read.unwrap_or_else(|| Err("it has not answered yet".into()))?;
+        let revisions = read.unwrap_or_else(|| Err("the cluster has not answered yet".into()))?;
         Ok::<_, String>((cluster, revisions))
     }));
     let workloads = InventoryFilter {
@@ -75,7 +75,7 @@ pub(super) async fn one(
     State(app): State<App>,
     viewer: Viewer,
     Path((namespace, name)): Path<(String, String)>,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     if !is_dns_label(&namespace) || !is_dns_subdomain(&name) {
         return Err(NO_SUCH);
     }

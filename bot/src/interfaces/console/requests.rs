@@ -3,7 +3,7 @@
 use super::draw::card::Clicks;
 use super::draw::layout::{Here, page};
 use super::draw::{request as drawn, state_words};
-use super::problem::Problem;
+use super::problem::ErrorPage;
 use super::rooms::{card_with_room, request_card};
 use super::viewer::Viewer;
 use super::{address, zone};
@@ -64,7 +64,8 @@ impl RequestsPageQuery {
             person: given(&self.person).map(Person),
             action: given(&self.action),
             text: given(&self.text),
-            // On later pages, `before` is earlier than the end of the last day.
+            // Prefer the paging cursor `before`, which is never later than the end of the selected
+            // period.
             before: before.or_else(|| end_of_day(&self.until, zone)),
             limit: PAGE,
             ..RequestFilter::default()
@@ -100,7 +101,7 @@ pub(super) async fn list(
     viewer: Viewer,
     Query(asked): Query<RequestsPageQuery>,
     headers: HeaderMap,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     let filter_by = asked.filter(zone::of(&headers));
     let found = app.requests_for(&viewer.who(), filter_by, Timestamp::now()).await?;
     let production: BTreeSet<String> =
@@ -165,7 +166,7 @@ pub(super) async fn one(
     State(app): State<App>,
     viewer: Viewer,
     Path(id): Path<String>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ErrorPage> {
     if let Ok(id) = id.parse::<RequestId>() {
         return Ok(draw(&app, &viewer, id, None).await?.into_response());
     }
@@ -179,7 +180,7 @@ pub(super) async fn one(
     Err(NO_SUCH)
 }
 
-pub(super) const NO_SUCH: Problem = Problem::NotFound("This request does not exist.");
+pub(super) const NO_SUCH: ErrorPage = ErrorPage::NotFound("This request does not exist.");
 
 /// Draws the page of a request. `told` is the answer to the reader's last click.
 pub(super) async fn draw(
@@ -187,7 +188,7 @@ pub(super) async fn draw(
     viewer: &Viewer,
     id: RequestId,
     told: Option<&(RequestId, Card)>,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     // Take the time before reading, so that live updates include changes during the read.
     let since = Timestamp::now();
     let main = live(app, viewer, id, told).await?.ok_or(NO_SUCH)?;

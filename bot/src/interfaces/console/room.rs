@@ -2,10 +2,10 @@
 
 use super::draw::card::{BUTTONS, Clicks, notice};
 use super::draw::message;
-use super::draw::message::Reader;
+use super::draw::message::RoomReader;
 use super::draw::room::RoomPage;
-use super::form::Signed;
-use super::problem::Problem;
+use super::form::VerifiedForm;
+use super::problem::ErrorPage;
 use super::readable::message_for;
 use super::rooms::place;
 use super::viewer::Viewer;
@@ -38,15 +38,15 @@ pub(super) struct Older {
     before: Option<i64>,
 }
 
-/// Returns one page of the messages that the reader may see, oldest first, and the id at which
-/// earlier messages may start.
+/// Returns one page of the messages that the reader may see, oldest first, and the cursor for
+/// earlier messages.
 async fn messages(
     app: &App,
     viewer: &Viewer,
     place: &Place,
     mut before: Option<i64>,
     now: Timestamp,
-) -> Result<(Vec<RoomMessage>, Option<i64>), Problem> {
+) -> Result<(Vec<RoomMessage>, Option<i64>), ErrorPage> {
     let who = viewer.who();
     let mut shown = Vec::new();
     for _ in 0..BATCHES {
@@ -68,7 +68,7 @@ pub(super) async fn page(
     viewer: Viewer,
     Path(room): Path<String>,
     Query(older): Query<Older>,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     draw_room(&app, &viewer, &room, older.before, Told::default()).await
 }
 
@@ -85,7 +85,7 @@ async fn draw_room(
     room: &str,
     before: Option<i64>,
     told: Told,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     let place = place(app, viewer, room)?;
     // Take the time before reading, so that live updates include changes during the read.
     let since = Timestamp::now();
@@ -109,7 +109,7 @@ async fn draw_room(
         namespace: config.and_then(|room| room.namespace.as_deref()),
         clusters: &clusters,
         drilled: clusters.iter().filter(|_| heals).find(is_drilled).map(String::as_str),
-        reader: Reader { actor: &viewer.actor, clicks, notice: told.notice.as_ref() },
+        reader: RoomReader { actor: &viewer.actor, clicks, notice: told.notice.as_ref() },
         older,
         messages: &messages,
         is_newest: before.is_none(),
@@ -136,12 +136,12 @@ fn wants_json(headers: &HeaderMap) -> bool {
 }
 
 /// Returns the idempotency key for the inbox: the page's random key with the viewer's identity.
-fn key(viewer: &Viewer, key: &str) -> Result<String, Problem> {
+fn key(viewer: &Viewer, key: &str) -> Result<String, ErrorPage> {
     let fits = (8..=64).contains(&key.len()) && key.bytes().all(|b| b.is_ascii_alphanumeric());
     if fits {
         Ok(format!("{}:{key}", viewer.actor))
     } else {
-        Err(Problem::Bad("The form has no valid key. Load the page again.".into()))
+        Err(ErrorPage::Bad("The form is invalid. Load the page again.".into()))
     }
 }
 
@@ -153,10 +153,10 @@ async fn receive(
     place: &Place,
     event: &ChatEvent,
     now: Timestamp,
-) -> Result<Option<Inbound>, Problem> {
+) -> Result<Option<Inbound>, ErrorPage> {
     let text = if let ChatEvent::Line { text } = event { text.as_str() } else { "" };
     if admit(app, &viewer.actor, 1, text).is_err() {
-        return Err(Problem::TooMany("You have sent too much within a minute. Try again later."));
+        return Err(ErrorPage::TooMany("You have sent too many commands within a minute. Try again later."));
     }
     let (key, actor, place, event) = (key.to_string(), viewer.actor.clone(), place.clone(), event.clone());
     let arrival = Arrival { key, actor, place, event, reply_to: None };
@@ -164,14 +164,14 @@ async fn receive(
 }
 
 /// Handles an event. Returns the private answer, if there is one.
-async fn handle(app: &App, inbound: Option<Inbound>) -> Result<Option<Card>, Problem> {
+async fn handle(app: &App, inbound: Option<Inbound>) -> Result<Option<Card>, ErrorPage> {
     let Some(inbound) = inbound else { return Ok(None) };
     let app = app.clone();
     // Use a separate task, which continues if the browser closes the connection.
     match tokio::spawn(async move { inbox::handle(&app, &inbound).await }).await {
         Ok(Handled::Shown) => Ok(None),
         Ok(Handled::Private(card)) => Ok(Some(card)),
-        Err(_) => Err(Problem::Died),
+        Err(_) => Err(ErrorPage::Died),
     }
 }
 
@@ -179,8 +179,8 @@ async fn handle(app: &App, inbound: Option<Inbound>) -> Result<Option<Card>, Pro
 pub(super) async fn say(
     State(app): State<App>,
     headers: HeaderMap,
-    Signed(viewer, form): Signed<Say>,
-) -> Result<Response, Problem> {
+    VerifiedForm(viewer, form): VerifiedForm<Say>,
+) -> Result<Response, ErrorPage> {
     let place = place(&app, &viewer, &form.room)?;
     let text = match &form.why {
         Some(why) => grammar::with_option(&form.text, "why", why),
@@ -198,7 +198,7 @@ pub(super) async fn say(
         return answered(&app, &viewer, &form.room, whisper).await;
     }
     let clicks = Clicks { csrf: viewer.csrf.clone(), room: form.room.clone(), from: "room" };
-    let reader = Reader { actor: &viewer.actor, clicks, notice: None };
+    let reader = RoomReader { actor: &viewer.actor, clicks, notice: None };
     let line = app.ledger.room_message(line, &viewer.actor).await?;
     let line = line.map(|line| message::message(&line, &reader).into_string());
     let whisper = whisper.map(|card| message::whisper(&card, &reader.clicks).into_string());
@@ -213,10 +213,10 @@ pub(super) async fn send(
     place: &Place,
     sent: &str,
     text: &str,
-) -> Result<(i64, Option<RequestId>, Option<Card>), Problem> {
+) -> Result<(i64, Option<RequestId>, Option<Card>), ErrorPage> {
     let key = key(viewer, sent)?;
     if grammar::attached(text).0.chars().count() > LINE {
-        return Err(Problem::Bad(format!("A command can have at most {LINE} characters.")));
+        return Err(ErrorPage::Bad(format!("A command can have at most {LINE} characters.")));
     }
     let now = Timestamp::now();
     let event = ChatEvent::Line { text: text.to_string() };
@@ -235,7 +235,7 @@ pub(super) async fn answered(
     viewer: &Viewer,
     room: &str,
     whisper: Option<Card>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ErrorPage> {
     match whisper {
         None => Ok(Redirect::to(&address::room(room)).into_response()),
         whisper => {
@@ -261,20 +261,20 @@ pub(super) struct Click {
 pub(super) async fn click(
     State(app): State<App>,
     headers: HeaderMap,
-    Signed(viewer, form): Signed<Click>,
-) -> Result<Response, Problem> {
+    VerifiedForm(viewer, form): VerifiedForm<Click>,
+) -> Result<Response, ErrorPage> {
     let place = place(&app, &viewer, &form.room)?;
     let key = key(&viewer, &form.key)?;
     let request: RequestId =
-        form.request.parse().map_err(|_| Problem::Bad("The form has no valid request.".into()))?;
+        form.request.parse().map_err(|_| ErrorPage::Bad("The form has an invalid request id.".into()))?;
     if !BUTTONS.contains(&form.button.as_str()) {
-        return Err(Problem::Bad("This button does not exist.".into()));
+        return Err(ErrorPage::Bad("This button does not exist.".into()));
     }
     let typed =
         |text: Option<String>| text.map(|text| text.trim().to_string()).filter(|text| !text.is_empty());
     let (reason, typed) = (typed(form.reason), typed(form.typed));
     if [&reason, &typed].into_iter().flatten().any(|text| text.chars().count() > REASON) {
-        return Err(Problem::Bad(format!("A reason can have at most {REASON} characters.")));
+        return Err(ErrorPage::Bad(format!("A reason can have at most {REASON} characters.")));
     }
     let is_about_incident = matches!(form.button.as_str(), "take" | "give-back" | "silence");
     let event = ChatEvent::Click { button: form.button, request, digest: form.digest, reason, typed };

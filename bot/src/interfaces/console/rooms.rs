@@ -1,7 +1,7 @@
 //! Finds the rooms that a person may open, and the room whose settings apply to clicks on other
 //! pages.
 
-use super::{problem::Problem, viewer::Viewer};
+use super::{problem::ErrorPage, viewer::Viewer};
 use crate::{
     access,
     app::App,
@@ -20,9 +20,9 @@ pub fn offers(app: &App, viewer: &Viewer, action: &str) -> bool {
     app.policy.current().enables_action(action) && rooms(app, viewer).any(|room| room.takes(action))
 }
 
-pub fn place(app: &App, viewer: &Viewer, room: &str) -> Result<Place, Problem> {
+pub fn place(app: &App, viewer: &Viewer, room: &str) -> Result<Place, ErrorPage> {
     let found = rooms(app, viewer).find(|one| one.name() == room);
-    found.map(|room| room.place.clone()).ok_or(Problem::NotFound("This room does not exist."))
+    found.map(|room| room.place.clone()).ok_or(ErrorPage::NotFound("This room does not exist."))
 }
 
 /// Returns a card for a page outside of rooms, and the room that allows most of its buttons. If

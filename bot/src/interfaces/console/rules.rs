@@ -22,8 +22,10 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Markup {
             h1 { "Rules and runbooks" }
             section aria-labelledby="rules" {
                 h2 id="rules" { "Healing rules" }
-                @if !may_read { p.empty { "Rules cover all clusters, and policy does not let you read all of them." } }
-                @else if rules.all().is_empty() { p.empty { "No rules. They are in the folder that " code { "[heal] rules" } " names." } }
+                @if !may_read { p.empty { "To see the rules, you need the permission to read all clusters." } }
+                @else if rules.all().is_empty() {
+                    p.empty { "No rules. Add them to the folder set in " code { "[heal] rules" } "." }
+                }
                 @else { div.help { @for rule in rules.all() {
                     article { details {
                         summary { strong { (visible::line(&rule.title)) } " " span.small { (visible::line(&rule.place)) } }

@@ -2,7 +2,7 @@
 
 use super::address;
 use super::draw::layout::{Here, page, pages};
-use super::problem::Problem;
+use super::problem::ErrorPage;
 use super::rooms::rooms;
 use super::viewer::Viewer;
 use crate::app::App;
@@ -50,7 +50,7 @@ pub(super) async fn page_of(
     State(app): State<App>,
     viewer: Viewer,
     Query(asked): Query<SearchQuery>,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
     let words = SearchWords(asked.q.split_whitespace().map(str::to_lowercase).collect());
     let rooms = rooms(&app, &viewer).map(|room| (address::room(room.name()), format!("#{}", room.name())));
@@ -65,7 +65,7 @@ pub(super) async fn page_of(
             requests(&app, &who, &asked.q, now)
         );
         groups.insert(0, ("Objects", objects?));
-        groups.insert(0, ("With this id", named?));
+        groups.insert(0, ("Matching id", named?));
         groups.extend([("Incidents", incidents?), ("Requests", requests?), ("Commands", commands(&words))]);
     }
     groups.retain(|(_, found)| !found.is_empty());

@@ -6,7 +6,7 @@
 //! secret of a session in the database.
 
 use super::menu::Menu;
-use super::problem::Problem;
+use super::problem::ErrorPage;
 use super::viewer::{Holder, Viewer};
 use crate::{app::App, interfaces::bearer};
 use axum::extract::FromRequestParts;
@@ -47,17 +47,17 @@ impl Purpose {
 
 /// The verified content of a session cookie.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Session {
+struct CookieContent {
     person: String,
     expires: i64,
     nonce: String,
 }
 
-impl Session {
-    fn new(person: &str, now: Timestamp, lasts: SignedDuration) -> Session {
+impl CookieContent {
+    fn new(person: &str, now: Timestamp, lasts: SignedDuration) -> CookieContent {
         let mut nonce = [0u8; 16];
         rand::rng().fill_bytes(&mut nonce);
-        Session {
+        CookieContent {
             person: person.into(),
             expires: now.as_second() + lasts.as_secs(),
             nonce: hex::encode(nonce),
@@ -84,19 +84,20 @@ impl Session {
         mac.finalize().into_bytes().into()
     }
 
-    /// Verifies a text from [`Session::sign`] with the same purpose. `token` returns the token of a
+    /// Verifies a text from [`CookieContent::sign`] with the same purpose. `token` returns the token of a
     /// person.
     fn verify<'a>(
         signed: &str,
         purpose: Purpose,
         now: Timestamp,
         token: impl Fn(&str) -> Option<&'a SecretString>,
-    ) -> Option<(Session, &'a SecretString)> {
+    ) -> Option<(CookieContent, &'a SecretString)> {
         // Split from the end, because names of people can contain dots.
         let mut parts = signed.rsplitn(4, '.');
         let (signature, nonce, expires, person) =
             (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
-        let session = Session { person: person.into(), expires: expires.parse().ok()?, nonce: nonce.into() };
+        let session =
+            CookieContent { person: person.into(), expires: expires.parse().ok()?, nonce: nonce.into() };
         let token = token(person)?;
         let good: bool = session.mac(token, purpose).ct_eq(&hex::decode(signature).ok()?).into();
         (good && now.as_second() < session.expires).then_some((session, token))
@@ -141,7 +142,7 @@ fn cookie(app: &App, value: &str, seconds: i64) -> String {
 /// Returns the cookie of a new session, or `None` if the person has no token.
 pub fn begin(app: &App, person: &str, now: Timestamp) -> Option<String> {
     let token = token_of(app, person)?;
-    let session = Session::new(person, now, SESSION_LASTS).sign(token, Purpose::Session);
+    let session = CookieContent::new(person, now, SESSION_LASTS).sign(token, Purpose::Session);
     Some(cookie(app, &session, SESSION_LASTS.as_secs()))
 }
 
@@ -168,12 +169,12 @@ pub async fn end(app: &App, holder: &Holder) -> Result<String, LedgerError> {
 /// Returns a short-lived proof that somebody has entered the token of this person.
 pub fn shown_token(app: &App, person: &str, now: Timestamp) -> Option<String> {
     let token = token_of(app, person)?;
-    Some(Session::new(person, now, QUESTION_LASTS).sign(token, Purpose::Instead))
+    Some(CookieContent::new(person, now, QUESTION_LASTS).sign(token, Purpose::Instead))
 }
 
 /// Returns the person of a proof from [`shown_token`].
 pub fn person_shown(app: &App, proof: &str, now: Timestamp) -> Option<String> {
-    let verified = Session::verify(proof, Purpose::Instead, now, |person| token_of(app, person));
+    let verified = CookieContent::verify(proof, Purpose::Instead, now, |person| token_of(app, person));
     verified.map(|(session, _)| session.person)
 }
 
@@ -188,9 +189,9 @@ pub(super) fn cookie_value<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a
 }
 
 impl FromRequestParts<App> for Holder {
-    type Rejection = Problem;
+    type Rejection = ErrorPage;
 
-    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Holder, Problem> {
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Holder, ErrorPage> {
         let now = Timestamp::now();
         let cookie = cookie_value(&parts.headers, cookie_name(app));
         if let Some(secret) = cookie
@@ -200,14 +201,14 @@ impl FromRequestParts<App> for Holder {
             return Ok(Holder { actor, csrf, session: bearer::browser_id(secret), expires });
         }
         let session = cookie.and_then(|cookie| {
-            Session::verify(cookie, Purpose::Session, now, |person| token_of(app, person))
+            CookieContent::verify(cookie, Purpose::Session, now, |person| token_of(app, person))
         });
         let Some((session, token)) = session else { return Err(sign_in_first(parts)) };
         if app.ledger.is_ended(&session.nonce).await? {
             return Err(sign_in_first(parts));
         }
         let Ok(actor) = format!("console:{}", session.person).parse() else {
-            return Err(Problem::Bad(format!("{} cannot be a name in the console", session.person)));
+            return Err(ErrorPage::Bad(format!("{} cannot be a name in the console", session.person)));
         };
         let expires = Timestamp::from_second(session.expires).unwrap_or(now);
         Ok(Holder { actor, csrf: session.csrf(token), session: session.nonce, expires })
@@ -215,12 +216,12 @@ impl FromRequestParts<App> for Holder {
 }
 
 impl FromRequestParts<App> for Viewer {
-    type Rejection = Problem;
+    type Rejection = ErrorPage;
 
-    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Viewer, Problem> {
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Viewer, ErrorPage> {
         let holder = Holder::from_request_parts(parts, app).await?;
         // Check the policy for each request, so that removing a person takes effect immediately.
-        let Some(who) = app.gate.who(&holder.actor).await? else { return Err(Problem::Stranger(holder)) };
+        let Some(who) = app.gate.who(&holder.actor).await? else { return Err(ErrorPage::Stranger(holder)) };
         let Holder { actor, csrf, session, expires } = holder;
         let menu = match wants_page(parts) {
             true => Menu::read(app, &actor, &who, Timestamp::now()).await?,
@@ -230,17 +231,17 @@ impl FromRequestParts<App> for Viewer {
     }
 }
 
-fn sign_in_first(parts: &Parts) -> Problem {
+fn sign_in_first(parts: &Parts) -> ErrorPage {
     // A form's content is lost when the session has ended, so return to the home page after signing
     // in.
     let here = parts.uri.path_and_query().filter(|_| parts.method == Method::GET);
     let to = here.map_or("/", |path| path.as_str()).to_string();
     if !wants_page(parts) {
-        Problem::SignedOut
+        ErrorPage::SignedOut
     } else if header(parts, "sec-fetch-site") == "cross-site" {
-        Problem::Hop(to)
+        ErrorPage::Hop(to)
     } else {
-        Problem::SignIn(to)
+        ErrorPage::SignIn(to)
     }
 }
 
@@ -258,8 +259,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn session() -> Session {
-        Session { person: "ann".into(), expires: 1_000, nonce: "n0".into() }
+    fn session() -> CookieContent {
+        CookieContent { person: "ann".into(), expires: 1_000, nonce: "n0".into() }
     }
 
     fn at(second: i64) -> Timestamp {
@@ -267,7 +268,7 @@ mod tests {
     }
 
     fn verify(cookie: &str, token: &SecretString, now: i64) -> bool {
-        Session::verify(cookie, Purpose::Session, at(now), |person| (person == "ann").then_some(token))
+        CookieContent::verify(cookie, Purpose::Session, at(now), |person| (person == "ann").then_some(token))
             .is_some()
     }
 
@@ -282,8 +283,8 @@ mod tests {
     #[test]
     fn a_name_can_contain_dots() {
         let token = SecretString::from("0123456789abcdef");
-        let cookie = Session { person: "ann.b.lee".into(), ..session() }.sign(&token, Purpose::Session);
-        let verified = Session::verify(&cookie, Purpose::Session, at(1), |_| Some(&token));
+        let cookie = CookieContent { person: "ann.b.lee".into(), ..session() }.sign(&token, Purpose::Session);
+        let verified = CookieContent::verify(&cookie, Purpose::Session, at(1), |_| Some(&token));
         assert_eq!(verified.unwrap().0.person, "ann.b.lee");
     }
 
@@ -302,7 +303,7 @@ mod tests {
     #[test]
     fn the_form_token_is_not_the_cookie_and_differs_between_sessions() {
         let token = SecretString::from("0123456789abcdef");
-        let other = Session { nonce: "n1".into(), ..session() };
+        let other = CookieContent { nonce: "n1".into(), ..session() };
         assert!(!session().sign(&token, Purpose::Session).contains(&session().csrf(&token)));
         assert_ne!(session().csrf(&token), other.csrf(&token));
     }

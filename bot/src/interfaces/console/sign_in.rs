@@ -4,8 +4,8 @@
 use super::{
     address,
     draw::{icon, layout},
-    form::{Signed, same_origin},
-    problem::Problem,
+    form::{VerifiedForm, same_origin},
+    problem::ErrorPage,
     session,
     viewer::Holder,
 };
@@ -54,8 +54,7 @@ impl Failures {
             all.retain(|_, (_, since)| now.duration_since(*since) < WINDOW);
         }
         if all.len() >= MOST_NETWORKS && !all.contains_key(&from) {
-            // Many networks mean an attack. Forget all counts, so that the attack does not use up
-            // the memory.
+            // So many networks indicate an attack. Clear all counters to limit the memory use.
             all.clear();
         }
         let entry = all.entry(from).or_insert((0, now));
@@ -163,13 +162,13 @@ pub(super) fn blocked(app: &App, failures: &Failures, client: IpAddr, to: &str) 
 pub(super) async fn submit(
     State(app): State<App>,
     Extension(failures): Extension<Arc<Failures>>,
-    current: Result<Holder, Problem>,
+    current: Result<Holder, ErrorPage>,
     ClientAddress(client): ClientAddress,
     headers: HeaderMap,
     Form(form): Form<SignIn>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ErrorPage> {
     if !same_origin(&headers) {
-        return Err(Problem::Forged);
+        return Err(ErrorPage::Forged);
     }
     let to = onward(form.to.as_deref());
     if let Some(blocked) = blocked(&app, &failures, client, to) {
@@ -190,7 +189,7 @@ pub(super) async fn submit(
         let address = network.to_string();
         app.ledger.refused_stranger("sign_in.refused", "console:unknown", &address, &from, now).await?;
         let why = match form.instead {
-            Some(_) => "The question has expired. Sign in again.",
+            Some(_) => "The confirmation has expired. Sign in again.",
             None => "This token is not valid. Check that you copied all of it.",
         };
         return Ok((StatusCode::FORBIDDEN, draw(to, provider(&app), Some(why))).into_response());
@@ -211,13 +210,13 @@ pub(super) async fn submit(
 }
 
 #[derive(Deserialize)]
-pub(super) struct Nothing {}
+pub(super) struct NoFields {}
 
 /// Handles `POST /sign-out`.
 pub(super) async fn leave(
     State(app): State<App>,
-    Signed(holder, Nothing {}): Signed<Nothing, Holder>,
-) -> Result<Response, Problem> {
+    VerifiedForm(holder, NoFields {}): VerifiedForm<NoFields, Holder>,
+) -> Result<Response, ErrorPage> {
     let cookie = session::end(&app, &holder).await?;
     Ok(([(header::SET_COOKIE, cookie)], Redirect::to("/sign-in")).into_response())
 }

@@ -1,7 +1,7 @@
 //! The endpoint `/people/link` links an identity outside of the policy file to a person in it. It
 //! is the only form that such an identity can send.
 
-use super::{draw::stranger, form::Signed, problem::Problem, viewer::Holder};
+use super::{draw::stranger, form::VerifiedForm, problem::ErrorPage, viewer::Holder};
 use crate::app::App;
 use crate::commands::people;
 use crate::commands::reply::Reply;
@@ -18,8 +18,8 @@ pub(super) struct LinkCodeForm {
 
 pub(super) async fn link(
     State(app): State<App>,
-    Signed(holder, typed): Signed<LinkCodeForm, Holder>,
-) -> Result<Response, Problem> {
+    VerifiedForm(holder, typed): VerifiedForm<LinkCodeForm, Holder>,
+) -> Result<Response, ErrorPage> {
     if app.gate.who(&holder.actor).await?.is_some() {
         return Ok(Redirect::to("/").into_response());
     }

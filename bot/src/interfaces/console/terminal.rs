@@ -2,8 +2,8 @@
 //! sends only its hash, so the token never passes through the browser.
 
 use super::draw::{icon, layout};
-use super::form::Signed;
-use super::problem::Problem;
+use super::form::VerifiedForm;
+use super::problem::ErrorPage;
 use super::viewer::Viewer;
 use crate::{app::App, cards::visible, interfaces::bearer};
 use axum::extract::{Query, State};
@@ -20,13 +20,14 @@ pub(super) struct Terminal {
 
 impl Terminal {
     /// Returns the code that the person compares with the one in the terminal.
-    fn code(&self) -> Result<String, Problem> {
-        bearer::code(&self.id).ok_or_else(|| Problem::Bad("This address is not complete.".into()))
+    fn code(&self) -> Result<String, ErrorPage> {
+        bearer::code(&self.id)
+            .ok_or_else(|| ErrorPage::Bad("This link is incomplete. Run petrel login again.".into()))
     }
 }
 
 /// Handles `GET /terminal`.
-pub(super) async fn page(viewer: Viewer, Query(terminal): Query<Terminal>) -> Result<Markup, Problem> {
+pub(super) async fn page(viewer: Viewer, Query(terminal): Query<Terminal>) -> Result<Markup, ErrorPage> {
     let code = terminal.code()?;
     Ok(layout::bare(
         "Sign in a terminal",
@@ -49,8 +50,8 @@ pub(super) async fn page(viewer: Viewer, Query(terminal): Query<Terminal>) -> Re
 /// Handles `POST /terminal`. The terminal's session ends together with the browser's session.
 pub(super) async fn allow(
     State(app): State<App>,
-    Signed(viewer, terminal): Signed<Terminal>,
-) -> Result<Markup, Problem> {
+    VerifiedForm(viewer, terminal): VerifiedForm<Terminal>,
+) -> Result<Markup, ErrorPage> {
     let (code, now) = (terminal.code()?, Timestamp::now());
     let groups = app.ledger.session_groups(&viewer.actor, now).await?;
     let token = bearer::token_proof(&app, &viewer.actor);
@@ -58,6 +59,10 @@ pub(super) async fn allow(
     let about = json!({ "terminal": code });
     app.ledger.record("sign_in.terminal", session.actor.as_str(), None, &about, now).await?;
     app.ledger.begin_session(&terminal.id, &session).await?;
-    let done = html! { (icon::petrel()) h1 { "The terminal is signed in" } p { "Signing out here also signs it out." } };
+    let done = html! {
+        (icon::petrel())
+        h1 { "The terminal is signed in" }
+        p { "Signing out of the console also signs out the terminal." }
+    };
     Ok(layout::bare("Signed in", done))
 }

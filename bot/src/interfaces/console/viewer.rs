@@ -25,7 +25,7 @@ pub struct Viewer {
     pub menu: Menu,
 }
 
-/// A person who is signed in, but who may not be in the policy file.
+/// A person who is signed in, whether or not the policy file contains them.
 #[derive(Clone, Debug)]
 pub struct Holder {
     /// The person's identity, such as `console:ann`.

@@ -1,6 +1,6 @@
 //! The calls to Discord's REST API.
 
-use super::rest::{Call, Failed, Post, Rest};
+use super::rest::{Failed, Post, Rest, RestCall};
 use crate::config::discord::DiscordConfig;
 use reqwest::{Method, header::HeaderValue};
 use secrecy::SecretString;
@@ -66,79 +66,79 @@ impl Api {
         post.body["nonce"] = json!(nonce);
         post.body["enforce_nonce"] = json!(true);
         let path = format!("channels/{channel}/messages");
-        self.rest.id(Call::bot("post a message", Method::POST, path, channel).with(post)).await
+        self.rest.id(RestCall::bot("post a message", Method::POST, path, channel).with(post)).await
     }
 
     pub async fn edit(&self, channel: &str, message: &str, body: &Post) -> Result<String, Failed> {
         let path = format!("channels/{channel}/messages/{message}");
-        let call = Call::bot("edit a message", Method::PATCH, path, channel);
+        let call = RestCall::bot("edit a message", Method::PATCH, path, channel);
         self.rest.id(call.with(body.clone().replacing())).await
     }
 
     /// Returns the newest messages of a channel.
     pub async fn recent(&self, channel: &str) -> Result<Vec<Value>, Failed> {
         let path = format!("channels/{channel}/messages?limit=50");
-        self.rest.answer(Call::bot("read a channel", Method::GET, path, channel)).await
+        self.rest.answer(RestCall::bot("read a channel", Method::GET, path, channel)).await
     }
 
     /// Shows the typing indicator of the bot for some seconds.
     pub async fn typing(&self, channel: &str) -> Result<(), Failed> {
         let path = format!("channels/{channel}/typing");
-        self.rest.done(Call::bot("show that the bot is typing", Method::POST, path, channel)).await
+        self.rest.done(RestCall::bot("show that the bot is typing", Method::POST, path, channel)).await
     }
 
     /// Returns the channel for direct messages with a person.
     pub async fn direct(&self, user: &str) -> Result<String, Failed> {
-        let call = Call::bot("open direct messages", Method::POST, "users/@me/channels", "");
+        let call = RestCall::bot("open direct messages", Method::POST, "users/@me/channels", "");
         self.rest.id(call.with(json!({ "recipient_id": user }))).await
     }
 
     /// Sends the initial response to an interaction from the gateway.
     pub async fn respond(&self, interaction: &str, token: &str, response: &Value) -> Result<(), Failed> {
         let path = format!("interactions/{interaction}/{token}/callback");
-        let call = Call::interaction("answer an interaction", Method::POST, path, token);
+        let call = RestCall::interaction("answer an interaction", Method::POST, path, token);
         self.rest.done(call.with(response.clone())).await
     }
 
     /// Edits the initial response to an interaction.
     pub async fn edit_original(&self, token: &str, message: &Post) -> Result<String, Failed> {
         let path = format!("webhooks/{}/{token}/messages/@original", self.application);
-        let call = Call::interaction("edit an answer", Method::PATCH, path, token);
+        let call = RestCall::interaction("edit an answer", Method::PATCH, path, token);
         self.rest.id(call.with(message.clone().replacing())).await
     }
 
     /// Deletes the initial response to an interaction.
     pub async fn delete_original(&self, token: &str) -> Result<(), Failed> {
         let path = format!("webhooks/{}/{token}/messages/@original", self.application);
-        self.rest.done(Call::interaction("delete an answer", Method::DELETE, path, token)).await
+        self.rest.done(RestCall::interaction("delete an answer", Method::DELETE, path, token)).await
     }
 
     /// Sends a further message for an interaction.
     pub async fn follow_up(&self, token: &str, message: &Post) -> Result<String, Failed> {
         let path = format!("webhooks/{}/{token}", self.application);
-        let call = Call::interaction("add to an answer", Method::POST, path, token);
+        let call = RestCall::interaction("add to an answer", Method::POST, path, token);
         self.rest.id(call.with(message.clone())).await
     }
 
     /// Returns the gateway's URL, and how many sessions can still start today.
     pub async fn gateway(&self) -> Result<Gateway, Failed> {
-        self.rest.answer(Call::bot("find the gateway", Method::GET, "gateway/bot", "")).await
+        self.rest.answer(RestCall::bot("find the gateway", Method::GET, "gateway/bot", "")).await
     }
 
     /// Reads another object, such as `users/@me` or `channels/1`.
     pub async fn read(&self, what: &'static str, path: String) -> Result<Value, Failed> {
-        self.rest.answer(Call::bot(what, Method::GET, path, "")).await
+        self.rest.answer(RestCall::bot(what, Method::GET, path, "")).await
     }
 
     /// Returns the registered commands of a guild, or the global commands.
     pub async fn commands(&self, guild: Option<&str>) -> Result<Vec<Value>, Failed> {
         let path = self.commands_path(guild);
-        self.rest.answer(Call::bot("read the commands", Method::GET, path, guild.unwrap_or(""))).await
+        self.rest.answer(RestCall::bot("read the commands", Method::GET, path, guild.unwrap_or(""))).await
     }
 
     pub async fn set_commands(&self, guild: Option<&str>, commands: &Value) -> Result<(), Failed> {
         let path = self.commands_path(guild);
-        let call = Call::bot("register the commands", Method::PUT, path, guild.unwrap_or(""));
+        let call = RestCall::bot("register the commands", Method::PUT, path, guild.unwrap_or(""));
         self.rest.done(call.with(commands.clone())).await
     }
 

@@ -4,7 +4,7 @@
 use super::{api::Api, command, rest::Failed};
 use crate::config::Config;
 use crate::config::discord::{DIRECT, DiscordConfig};
-use crate::interfaces::check::Checked;
+use crate::interfaces::check::CheckLine;
 use serde_json::Value;
 use serenity::all::Permissions;
 
@@ -22,33 +22,33 @@ fn needed() -> Permissions {
     NEEDED.iter().map(|(permission, _)| *permission).collect()
 }
 
-pub async fn check(config: &Config) -> Vec<Checked> {
+pub async fn check(config: &Config) -> Vec<CheckLine> {
     let Some(discord) = &config.discord else { return Vec::new() };
     let api = match Api::new(discord, &config.address("")) {
         Ok(api) => api,
         Err(error) => {
-            return vec![Checked::bad("discord", error.to_string(), "check this machine's certificates")];
+            return vec![CheckLine::bad("discord", error.to_string(), "check this machine's certificates")];
         }
     };
     let mut found = Vec::new();
-    let bot = match api.read("say who the bot is", "users/@me".into()).await {
+    let bot = match api.read("identify the bot", "users/@me".into()).await {
         Ok(bot) => bot,
         Err(error) => {
             return vec![match error {
-                Failed::Token(_) | Failed::Refused { status: 401, .. } => Checked::bad(
+                Failed::Token(_) | Failed::Refused { status: 401, .. } => CheckLine::bad(
                     "discord",
                     "Discord rejects the bot's token".into(),
-                    "put a new one (developer portal, page Bot, Reset Token) into the token file; the client secret is something else",
+                    "put a new bot token (developer portal, page Bot, Reset Token) into the token file; do not use the client secret",
                 ),
                 _ => {
                     let fix = format!("can this machine reach {}?", discord.api_url);
-                    Checked::bad("discord", error.to_string(), &fix)
+                    CheckLine::bad("discord", error.to_string(), &fix)
                 }
             }];
         }
     };
     let name = bot["username"].as_str().unwrap_or("?");
-    found.push(Checked::good("discord", format!("the token belongs to the bot {name}")));
+    found.push(CheckLine::good("discord", format!("the token belongs to the bot {name}")));
     let invite = invite(&application(&api, discord, &mut found).await);
     gateway(&api, &mut found).await;
     for guild in &discord.guilds {
@@ -66,11 +66,11 @@ pub async fn check(config: &Config) -> Vec<Checked> {
 }
 
 /// Compares the settings with the application of the token. Returns the application's id.
-async fn application(api: &Api, config: &DiscordConfig, found: &mut Vec<Checked>) -> String {
+async fn application(api: &Api, config: &DiscordConfig, found: &mut Vec<CheckLine>) -> String {
     let application = match api.read("describe the application", "applications/@me".into()).await {
         Ok(application) => application,
         Err(error) => {
-            found.push(Checked::warning(
+            found.push(CheckLine::warning(
                 "discord",
                 error.to_string(),
                 "try again; Petrel could not compare the application's id and key",
@@ -81,14 +81,18 @@ async fn application(api: &Api, config: &DiscordConfig, found: &mut Vec<Checked>
     let id = application["id"].as_str().unwrap_or("?").to_string();
     if id != config.application_id {
         let text = format!("application_id is {}, and the token belongs to {id}", config.application_id);
-        found.push(Checked::bad("discord", text, "take both from the same application"));
+        found.push(CheckLine::bad(
+            "discord",
+            text,
+            "copy application_id and the token from the same application",
+        ));
     }
     let Some(key) = &config.public_key else {
         if let Some(url) = application["interactions_endpoint_url"].as_str() {
             let text = format!(
                 "Discord sends interactions to {url}, but without public_key Petrel cannot verify them"
             );
-            found.push(Checked::bad(
+            found.push(CheckLine::bad(
                 "discord",
                 text,
                 "set public_key, or clear Interactions Endpoint URL (page General Information)",
@@ -98,22 +102,22 @@ async fn application(api: &Api, config: &DiscordConfig, found: &mut Vec<Checked>
     };
     match application["verify_key"].as_str() {
         Some(theirs) if theirs == hex::encode(key.as_bytes()) => {}
-        _ => found.push(Checked::bad(
+        _ => found.push(CheckLine::bad(
             "discord",
             "public_key belongs to another application".into(),
-            "copy it from the developer portal, page General Information",
+            "copy the public key from the developer portal, page General Information",
         )),
     }
     match application["interactions_endpoint_url"].as_str() {
         Some(url) if url.ends_with("/discord/interactions") => {
-            found.push(Checked::good("discord", format!("Discord sends interactions to {url}")))
+            found.push(CheckLine::good("discord", format!("Discord sends interactions to {url}")))
         }
-        Some(url) => found.push(Checked::warning(
+        Some(url) => found.push(CheckLine::warning(
             "discord",
             format!("interactions go to {url}"),
             "set Interactions Endpoint URL to Petrel's address followed by /discord/interactions",
         )),
-        None => found.push(Checked::good(
+        None => found.push(CheckLine::good(
             "discord",
             "interactions arrive over the gateway, because no Interactions Endpoint URL is set".into(),
         )),
@@ -121,40 +125,40 @@ async fn application(api: &Api, config: &DiscordConfig, found: &mut Vec<Checked>
     id
 }
 
-async fn gateway(api: &Api, found: &mut Vec<Checked>) {
+async fn gateway(api: &Api, found: &mut Vec<CheckLine>) {
     match api.gateway().await {
         Ok(gateway) if gateway.session_start_limit.remaining == 0 => {
             let text = "the bot has used up its gateway sessions for today".into();
-            found.push(Checked::warning(
+            found.push(CheckLine::warning(
                 "discord",
                 text,
-                "find out what restarts so often; Discord allows 1,000 sessions a day",
+                "find out why Petrel reconnects so often; Discord allows 1,000 sessions a day",
             ));
         }
-        Ok(_) => found.push(Checked::good("discord", "the gateway answers".into())),
-        Err(error) => found.push(Checked::bad("discord", error.to_string(), "check the network")),
+        Ok(_) => found.push(CheckLine::good("discord", "the gateway answers".into())),
+        Err(error) => found.push(CheckLine::bad("discord", error.to_string(), "check the network")),
     }
 }
 
-async fn in_guild(api: &Api, guild: &str, invite: &str, found: &mut Vec<Checked>) {
+async fn in_guild(api: &Api, guild: &str, invite: &str, found: &mut Vec<CheckLine>) {
     let what = format!("discord guild {guild}");
     match api.read("describe a guild", format!("guilds/{guild}")).await {
-        Ok(described) => found.push(Checked::good(
+        Ok(described) => found.push(CheckLine::good(
             &what,
             format!("the bot is in {}", described["name"].as_str().unwrap_or("it")),
         )),
         Err(error) => {
             let why = if error.is_status(403) || error.is_status(404) {
-                "the bot is not in it".into()
+                "the bot is not in this guild".into()
             } else {
                 error.to_string()
             };
-            found.push(Checked::bad(&what, why, invite));
+            found.push(CheckLine::bad(&what, why, invite));
         }
     }
 }
 
-async fn commands(api: &Api, guilds: &[String], invite: &str, found: &mut Vec<Checked>) {
+async fn commands(api: &Api, guilds: &[String], invite: &str, found: &mut Vec<CheckLine>) {
     let scopes: Vec<Option<&str>> = if guilds.is_empty() {
         vec![None]
     } else {
@@ -164,45 +168,46 @@ async fn commands(api: &Api, guilds: &[String], invite: &str, found: &mut Vec<Ch
         let what = scope.map_or("discord commands".into(), |guild| format!("discord commands in {guild}"));
         match api.commands(scope).await {
             Ok(there) if command::is_same(&there, &command::definition(scope)) => {
-                found.push(Checked::good(&what, "/petrel is registered".into()))
+                found.push(CheckLine::good(&what, "/petrel is registered".into()))
             }
-            Ok(_) => found.push(Checked::warning(
+            Ok(_) => found.push(CheckLine::warning(
                 &what,
                 "/petrel is missing or outdated".into(),
                 "`petrel serve` registers it when it starts",
             )),
             Err(error) if error.is_status(403) || error.is_status(404) => {
                 let why = "/petrel cannot be registered there, because the bot was not invited with the scope applications.commands";
-                found.push(Checked::bad(&what, why.into(), invite));
+                found.push(CheckLine::bad(&what, why.into(), invite));
             }
-            Err(error) => found.push(Checked::bad(&what, error.to_string(), "try again")),
+            Err(error) => found.push(CheckLine::bad(&what, error.to_string(), "try again")),
         }
     }
 }
 
-async fn in_channel(api: &Api, bot: &Value, guild: &str, channel: &str, found: &mut Vec<Checked>) {
+async fn in_channel(api: &Api, bot: &Value, guild: &str, channel: &str, found: &mut Vec<CheckLine>) {
     let what = format!("room discord:{guild}:{channel}");
     let described = match api.read("describe a channel", format!("channels/{channel}")).await {
         Ok(described) => described,
         Err(error) => {
             let (why, fix) = match error {
-                Failed::Refused { status: 403, .. } => {
-                    ("the bot cannot see it".into(), "give it View Channel in the channel's permissions")
-                }
+                Failed::Refused { status: 403, .. } => (
+                    "the bot cannot see the channel".into(),
+                    "give the bot View Channel in the channel's permissions",
+                ),
                 Failed::Refused { status: 404, .. } => {
-                    ("there is no such channel".into(), "copy both ids again")
+                    ("there is no such channel".into(), "check the guild id and the channel id")
                 }
                 error => (error.to_string(), "try again"),
             };
-            return found.push(Checked::bad(&what, why, fix));
+            return found.push(CheckLine::bad(&what, why, fix));
         }
     };
     let name = described["name"].as_str().unwrap_or(channel);
     if described["guild_id"].as_str().is_some_and(|there| there != guild) {
-        return found.push(Checked::bad(
+        return found.push(CheckLine::bad(
             &what,
             format!("#{name} is in another guild"),
-            "copy both ids again",
+            "check the guild id and the channel id",
         ));
     }
     let (roles, member) = (
@@ -214,7 +219,7 @@ async fn in_channel(api: &Api, bot: &Value, guild: &str, channel: &str, found: &
         .await,
     );
     let (Ok(roles), Ok(member)) = (roles, member) else {
-        return found.push(Checked::warning(
+        return found.push(CheckLine::warning(
             &what,
             format!("#{name} exists, but the bot's permissions cannot be read"),
             "type /petrel there to test them",
@@ -224,12 +229,12 @@ async fn in_channel(api: &Api, bot: &Value, guild: &str, channel: &str, found: &
     let missing: Vec<&str> =
         NEEDED.iter().filter(|(permission, _)| !may.contains(*permission)).map(|(_, name)| *name).collect();
     if missing.is_empty() {
-        found.push(Checked::good(&what, format!("the bot can post in #{name}")));
+        found.push(CheckLine::good(&what, format!("the bot can post in #{name}")));
     } else {
-        found.push(Checked::bad(
+        found.push(CheckLine::bad(
             &what,
             format!("in #{name} the bot lacks: {}", missing.join(", ")),
-            "grant it to the bot's role, in the channel's permissions",
+            "grant these permissions to the bot's role in the channel",
         ));
     }
 }

@@ -2,7 +2,7 @@
 //! objects.
 
 use super::command;
-use super::options::{CLUSTER, COMMAND, NAMESPACE, Options, TARGET};
+use super::options::{CLUSTER, COMMAND, FilledOptions, NAMESPACE, TARGET};
 use crate::app::App;
 use crate::commands::{completion, line};
 use jiff::Timestamp;
@@ -13,7 +13,7 @@ pub async fn choices(
     app: &App,
     actor: &Actor,
     place: &Place,
-    options: &Options,
+    options: &FilledOptions,
     now: Timestamp,
 ) -> Vec<String> {
     let Ok(Some(who)) = app.gate.who(actor).await else { return Vec::new() };
@@ -37,8 +37,9 @@ pub async fn choices(
             if !here.is_empty() {
                 return here;
             }
-            // This option can only contain the name. If the cluster is then missing, Petrel's
-            // answer suggests complete commands.
+            // Suggest targets in other clusters and namespaces, but only their names fit into this
+            // option. If the command then lacks the cluster, Petrel's answer suggests complete
+            // commands.
             let elsewhere = complete(format!("{} {typed}", options.get(COMMAND).unwrap_or("restart"))).await;
             let mut targets: Vec<String> =
                 elsewhere.iter().filter_map(|words| words.split(' ').next()).map(String::from).collect();

@@ -7,7 +7,7 @@
 
 use super::api::Api;
 use super::defaults::{is_default, strip_defaults};
-use super::options::{ARGUMENTS, CLUSTER, COMMAND, NAMESPACE, Options, TARGET, WHY};
+use super::options::{ARGUMENTS, CLUSTER, COMMAND, FilledOptions, NAMESPACE, TARGET, WHY};
 use super::rest::Failed;
 use crate::commands::grammar;
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ pub fn definition(guild: Option<&str>) -> Value {
         CreateCommandOption::new(CommandOptionType::String, name, description)
     };
     let options = vec![
-        option(COMMAND, "scale, restart, get, approve, help, or a whole line. Empty: what waits for you")
+        option(COMMAND, "A command, such as scale, get or help. Leave empty to see what needs you")
             .set_autocomplete(true)
             .max_length(grammar_longest()),
         option(TARGET, "The target: deploy/checkout, a pod, or the id of a request")
@@ -55,7 +55,7 @@ fn grammar_longest() -> u16 {
 }
 
 /// Joins the options to a command in Petrel's grammar.
-pub fn line(options: &Options) -> String {
+pub fn line(options: &FilledOptions) -> String {
     let mut words: Vec<String> = Vec::new();
     // `command` and `arguments` can contain several words. Each other option is one word.
     words.extend(
@@ -124,10 +124,10 @@ fn covers(there: &Value, wanted: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::grammar::{Context, Line, parse};
+    use crate::commands::grammar::{Line, ParseContext, parse};
 
-    fn given(pairs: &[(&str, &str)]) -> Options {
-        Options {
+    fn given(pairs: &[(&str, &str)]) -> FilledOptions {
+        FilledOptions {
             given: pairs.iter().map(|(name, text)| (name.to_string(), text.to_string())).collect(),
             focused: None,
         }
@@ -145,7 +145,7 @@ mod tests {
         ]);
         let clusters = ["prod-eu".to_string()];
         let Ok(Line::Ask(ask)) =
-            parse(&line(&options), &Context { clusters: &clusters, ..Context::default() })
+            parse(&line(&options), &ParseContext { clusters: &clusters, ..ParseContext::default() })
         else {
             panic!("{} parses", line(&options))
         };

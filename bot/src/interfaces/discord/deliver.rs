@@ -32,7 +32,7 @@ use std::{borrow::Cow, time::Duration};
 
 /// How long to use an interaction's token. It is valid for 15 minutes, but clocks can differ.
 const TOKEN_LASTS: SignedDuration = SignedDuration::from_secs(14 * 60 + 30);
-/// Discord may need this time to process Petrel's initial response.
+/// Maximum time that Discord needs to process Petrel's initial response.
 const RESPONSE_ARRIVES: SignedDuration = SignedDuration::from_secs(5);
 /// The delay after a missing permission. It doubles with each attempt.
 const FIRST_DELAY: Duration = Duration::from_secs(60);
@@ -80,10 +80,10 @@ struct Sending<'a> {
     channel: Cow<'a, str>,
     message: Post,
     /// The interaction that the card answers. `None` if its token has expired.
-    reply: Option<Reply>,
+    reply: Option<InteractionReply>,
 }
 
-struct Reply {
+struct InteractionReply {
     target: ReplyTarget,
     /// Whether Discord may still be processing the initial response. See [`RESPONSE_ARRIVES`].
     is_fresh: bool,
@@ -99,7 +99,7 @@ impl Discord {
         let reply = delivery.reply.as_ref().filter(|reply| now.duration_since(reply.at) < TOKEN_LASTS);
         let reply = reply.and_then(|reply| {
             let is_fresh = now.duration_since(reply.at) < RESPONSE_ARRIVES;
-            Some(Reply { target: ReplyTarget::decode(&reply.to)?, is_fresh })
+            Some(InteractionReply { target: ReplyTarget::decode(&reply.to)?, is_fresh })
         });
         let sending = Sending { delivery, channel: channel.into(), message, reply };
         if delivery.is_progress() {
@@ -108,7 +108,7 @@ impl Discord {
         if delivery.only_for.is_some() && (guild != DIRECT || is_to_person(delivery)) {
             return match delivery.message.as_deref() {
                 None => self.send_to_one(&sending).await,
-                // Only cards of requests need this, and their private copies are direct messages.
+                // Only request cards are edited, and their private copies are direct messages.
                 Some(message) => self.edit(&self.directly(&sending).await?, message).await,
             };
         }
@@ -156,13 +156,17 @@ impl Discord {
         match &sending.reply {
             // The message that replaced the initial response was deleted, so post a new one.
             _ if sending.delivery.reposted => self.post(sending).await,
-            Some(Reply { target: ReplyTarget { acknowledged: Acknowledged::Public, token }, is_fresh }) => {
-                match self.api.edit_original(token, &sending.message).await {
-                    Err(failed) if is_gone(&failed, *is_fresh) => self.post(sending).await,
-                    outcome => outcome,
-                }
-            }
-            Some(Reply { target: ReplyTarget { acknowledged: Acknowledged::Private, token }, .. }) => {
+            Some(InteractionReply {
+                target: ReplyTarget { acknowledged: Acknowledged::Public, token },
+                is_fresh,
+            }) => match self.api.edit_original(token, &sending.message).await {
+                Err(failed) if is_gone(&failed, *is_fresh) => self.post(sending).await,
+                outcome => outcome,
+            },
+            Some(InteractionReply {
+                target: ReplyTarget { acknowledged: Acknowledged::Private, token },
+                ..
+            }) => {
                 let posted = self.post(sending).await?;
                 let card = response::hint("Done", "See the card in the channel.");
                 let message = draw::message(&card, &|path| self.address(path)).into();
@@ -361,7 +365,7 @@ fn undelivered(failed: &Failed, attempts: u32) -> Undelivered {
     let delay = FIRST_DELAY.saturating_mul(1 << attempts.min(6)).min(LONGEST_DELAY);
     match failed {
         Failed::Limited(wait) => Undelivered::paced(*wait),
-        // Keep the cards for a day, because somebody has to replace the bot's token.
+        // Keep retrying for a day, so that an operator has time to replace the bot's token.
         Failed::Token(wait) => Undelivered { after: Some(*wait), ..Undelivered::later(failed) },
         Failed::Refused { status: 401, webhook: false, .. } => {
             Undelivered { after: Some(delay), ..Undelivered::later(failed) }

@@ -31,7 +31,7 @@ pub fn markdown(text: &str, limit: usize) -> String {
 fn escaped(text: &str, limit: usize, has_times: bool) -> String {
     let text = visible::block(text);
     let mut out = Limited::new(limit);
-    let mut start = Start::Nothing;
+    let mut start = LineStart::Nothing;
     let mut before = None;
     for piece in pieces(&text) {
         let words = match piece {
@@ -40,7 +40,7 @@ fn escaped(text: &str, limit: usize, has_times: bool) -> String {
                 if !out.push(&format!("`{code}`")) {
                     return out.cut();
                 }
-                (start, before) = (Start::Text, Some('`'));
+                (start, before) = (LineStart::Text, Some('`'));
                 continue;
             }
         };
@@ -53,7 +53,7 @@ fn escaped(text: &str, limit: usize, has_times: bool) -> String {
                     return out.cut();
                 }
                 rest = from_here[length..].chars();
-                (start, before) = (Start::Text, Some('>'));
+                (start, before) = (LineStart::Text, Some('>'));
                 continue;
             }
             let is_markup = match c {
@@ -62,8 +62,8 @@ fn escaped(text: &str, limit: usize, has_times: bool) -> String {
                 ':' => after.starts_with("//") || names_an_emoji(before, after),
                 // At the beginning of a line, these characters start headings, quotes, lists and
                 // small print.
-                '#' | '>' | '-' | '+' => start == Start::Nothing,
-                '.' | ')' => start == Start::Number,
+                '#' | '>' | '-' | '+' => start == LineStart::Nothing,
+                '.' | ')' => start == LineStart::Number,
                 _ => false,
             };
             let mut piece = String::with_capacity(5);
@@ -75,10 +75,10 @@ fn escaped(text: &str, limit: usize, has_times: bool) -> String {
                 return out.cut();
             }
             start = match (c, start) {
-                ('\n', _) => Start::Nothing,
-                (' ' | '\t' | '#' | '>' | '-' | '+', Start::Nothing) => Start::Nothing,
-                ('0'..='9', Start::Nothing | Start::Number) => Start::Number,
-                _ => Start::Text,
+                ('\n', _) => LineStart::Nothing,
+                (' ' | '\t' | '#' | '>' | '-' | '+', LineStart::Nothing) => LineStart::Nothing,
+                ('0'..='9', LineStart::Nothing | LineStart::Number) => LineStart::Number,
+                _ => LineStart::Text,
             };
             before = Some(c);
         }
@@ -88,7 +88,7 @@ fn escaped(text: &str, limit: usize, has_times: bool) -> String {
 
 /// The beginning of the current line: only blanks and marks, a number, or other text.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Start {
+enum LineStart {
     Nothing,
     Number,
     Text,

@@ -5,7 +5,7 @@
 //! new sessions instead of resuming. Both would lose events.
 
 use super::client::Discord;
-use super::session::{Ended, Reconnect, Session};
+use super::session::{Disconnect, Reconnect, SessionState};
 use futures::{SinkExt, StreamExt};
 use reqwest::Url;
 use secrecy::ExposeSecret;
@@ -36,17 +36,17 @@ const IDENTIFY_EVERY: Duration = Duration::from_secs(5);
 const READY_WITHIN: Duration = Duration::from_secs(30);
 
 /// A future that completes when Petrel stops or loses the lease.
-type Stop<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
+type StopSignal<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 
 pub trait Listener: Send + Sync {
     /// Handles an event such as `INTERACTION_CREATE`. `seq` is its sequence number in the session.
     fn dispatch(&self, kind: &str, data: Value, seq: Option<u64>);
-    fn session_changed(&self, session: &Session);
+    fn session_changed(&self, session: &SessionState);
 }
 
 #[derive(Deserialize)]
-struct Payload {
+struct GatewayPayload {
     op: u8,
     #[serde(default)]
     d: Value,
@@ -59,16 +59,16 @@ struct Payload {
 pub async fn listen(
     discord: &Discord,
     listener: &dyn Listener,
-    mut session: Session,
+    mut session: SessionState,
     stop: impl Future<Output = ()> + Send,
 ) -> Option<String> {
-    let mut stop: Stop<'_> = Box::pin(stop);
+    let mut stop: StopSignal<'_> = Box::pin(stop);
     listener.session_changed(&session);
     let mut identified: Option<Instant> = None;
     loop {
         let begun = Instant::now();
         let ended = connection(discord, listener, &mut session, &mut identified, &mut stop).await;
-        if matches!(ended, Ended::Stopped) {
+        if matches!(ended, Disconnect::Stopped) {
             return None;
         }
         let next = session.after(&ended, begun.elapsed(), rand::random::<f64>());
@@ -94,10 +94,10 @@ pub async fn listen(
 async fn connection(
     discord: &Discord,
     listener: &dyn Listener,
-    session: &mut Session,
+    session: &mut SessionState,
     identified: &mut Option<Instant>,
-    stop: &mut Stop<'_>,
-) -> Ended {
+    stop: &mut StopSignal<'_>,
+) -> Disconnect {
     let resume = session.resume_url().and_then(|url| {
         let address = trusted(url, discord.api.base());
         if address.is_none() {
@@ -112,22 +112,24 @@ async fn connection(
         Some(url) => url,
         None => match discord.api.gateway().await {
             Ok(gateway) if gateway.session_start_limit.remaining == 0 => {
-                return Ended::NoSessionsLeft(Duration::from_millis(gateway.session_start_limit.reset_after));
+                return Disconnect::NoSessionsLeft(Duration::from_millis(
+                    gateway.session_start_limit.reset_after,
+                ));
             }
             Ok(gateway) => gateway.url,
-            Err(error) => return Ended::Lost(error.to_string()),
+            Err(error) => return Disconnect::Lost(error.to_string()),
         },
     };
     let mut socket = tokio::select! {
-        () = &mut *stop => return Ended::Stopped,
+        () = &mut *stop => return Disconnect::Stopped,
         socket = tokio::time::timeout(CONNECT_WITHIN, connect(discord, &url)) => match socket {
             Ok(Ok(socket)) => socket,
-            Ok(Err(error)) => return Ended::Unreachable(error.to_string()),
-            Err(_) => return Ended::Unreachable(format!("no answer within {} s", CONNECT_WITHIN.as_secs())),
+            Ok(Err(error)) => return Disconnect::Unreachable(error.to_string()),
+            Err(_) => return Disconnect::Unreachable(format!("no answer within {} s", CONNECT_WITHIN.as_secs())),
         },
     };
     let ended = run(discord, listener, session, identified, stop, &mut socket).await;
-    // Close with a code other than 1000, after which Discord would discard the session.
+    // Avoid the close code 1000, because it makes Discord discard the session.
     let frame = CloseFrame { code: CloseCode::Library(4_000), reason: "".into() };
     let _ = tokio::time::timeout(Duration::from_secs(1), socket.close(Some(frame))).await;
     ended
@@ -142,23 +144,23 @@ async fn connect(discord: &Discord, url: &str) -> Result<Socket, tungstenite::Er
 async fn run(
     discord: &Discord,
     listener: &dyn Listener,
-    session: &mut Session,
+    session: &mut SessionState,
     identified: &mut Option<Instant>,
-    stop: &mut Stop<'_>,
+    stop: &mut StopSignal<'_>,
     socket: &mut Socket,
-) -> Ended {
+) -> Disconnect {
     let hello = tokio::select! {
-        () = &mut *stop => return Ended::Stopped,
+        () = &mut *stop => return Disconnect::Stopped,
         hello = tokio::time::timeout(CONNECT_WITHIN, receive(socket)) => match hello {
             Ok(Ok(hello)) => hello,
             Ok(Err(ended)) => return ended,
-            Err(_) => return Ended::Lost("Discord did not send hello".into()),
+            Err(_) => return Disconnect::Lost("Discord did not send hello".into()),
         },
     };
     let Some(interval) =
         hello.d["heartbeat_interval"].as_u64().filter(|_| Opcode::from(hello.op) == Opcode::Hello)
     else {
-        return Ended::Lost("Discord's first message was not hello".into());
+        return Disconnect::Lost("Discord's first message was not hello".into());
     };
     let interval = Duration::from_millis(interval.max(1));
     let token = discord.api.token().expose_secret();
@@ -169,7 +171,7 @@ async fn run(
                 .map_or(Duration::ZERO, |at| (at + IDENTIFY_EVERY).saturating_duration_since(Instant::now()));
             if !wait.is_zero() {
                 tokio::select! {
-                    () = &mut *stop => return Ended::Stopped,
+                    () = &mut *stop => return Disconnect::Stopped,
                     () = tokio::time::sleep(wait) => {}
                 }
             }
@@ -191,13 +193,13 @@ async fn run(
     let mut ready_within = pin!(tokio::time::sleep(READY_WITHIN));
     loop {
         tokio::select! {
-            () = &mut *stop => return Ended::Stopped,
+            () = &mut *stop => return Disconnect::Stopped,
             () = &mut ready_within, if !session.is_ready() => {
-                return Ended::Lost(format!("Discord did not start or resume the session within {} s", READY_WITHIN.as_secs()));
+                return Disconnect::Lost(format!("Discord did not start or resume the session within {} s", READY_WITHIN.as_secs()));
             }
             _ = heartbeat.tick() => {
                 if !acknowledged {
-                    return Ended::Zombie;
+                    return Disconnect::Zombie;
                 }
                 acknowledged = false;
                 if let Err(ended) = send(socket, &session.heartbeat()).await {
@@ -217,8 +219,8 @@ async fn run(
                         }
                     }
                     Opcode::HeartbeatAck => acknowledged = true,
-                    Opcode::Reconnect => return Ended::Reconnect,
-                    Opcode::InvalidSession => return Ended::Invalid { resumable: payload.d.as_bool() == Some(true) },
+                    Opcode::Reconnect => return Disconnect::Reconnect,
+                    Opcode::InvalidSession => return Disconnect::Invalid { resumable: payload.d.as_bool() == Some(true) },
                     _ => {}
                 }
             }
@@ -226,7 +228,7 @@ async fn run(
     }
 }
 
-fn dispatch(listener: &dyn Listener, session: &mut Session, payload: Payload) {
+fn dispatch(listener: &dyn Listener, session: &mut SessionState, payload: GatewayPayload) {
     let kind = payload.t.unwrap_or_default();
     match kind.as_str() {
         "READY" => {
@@ -275,12 +277,12 @@ fn address(url: &str) -> String {
     format!("{url}{slash}?v=10&encoding=json")
 }
 
-async fn send(socket: &mut Socket, payload: &Value) -> Result<(), Ended> {
-    socket.send(Message::text(payload.to_string())).await.map_err(|error| Ended::Lost(error.to_string()))
+async fn send(socket: &mut Socket, payload: &Value) -> Result<(), Disconnect> {
+    socket.send(Message::text(payload.to_string())).await.map_err(|error| Disconnect::Lost(error.to_string()))
 }
 
 /// Returns the next valid payload, and skips invalid ones.
-async fn receive(socket: &mut Socket) -> Result<Payload, Ended> {
+async fn receive(socket: &mut Socket) -> Result<GatewayPayload, Disconnect> {
     loop {
         match socket.next().await {
             Some(Ok(Message::Text(text))) => match serde_json::from_str(&text) {
@@ -290,11 +292,11 @@ async fn receive(socket: &mut Socket) -> Result<Payload, Ended> {
                 }
             },
             Some(Ok(Message::Close(frame))) => {
-                return Err(Ended::Closed(frame.map(|frame| frame.code.into())));
+                return Err(Disconnect::Closed(frame.map(|frame| frame.code.into())));
             }
             Some(Ok(_)) => {}
-            Some(Err(error)) => return Err(Ended::Lost(error.to_string())),
-            None => return Err(Ended::Closed(None)),
+            Some(Err(error)) => return Err(Disconnect::Lost(error.to_string())),
+            None => return Err(Disconnect::Closed(None)),
         }
     }
 }

@@ -2,7 +2,7 @@
 //! modal. The payload is the same over the gateway and HTTP. The parser ignores unknown fields and
 //! validates every value.
 
-use super::options::{Options, RawOption};
+use super::options::{FilledOptions, RawOption};
 use crate::cards::InvalidButtonToken;
 use crate::config::discord::{DIRECT, is_id};
 use crate::interfaces::button::ButtonAction;
@@ -52,9 +52,9 @@ impl Sender {
 #[derive(Debug, PartialEq)]
 pub enum Used {
     /// The command `/petrel` with its options.
-    Command(Options),
+    Command(FilledOptions),
     /// A partly typed `/petrel`, for which Discord requests completions.
-    Completion(Options),
+    Completion(FilledOptions),
     Button(Result<ButtonAction, InvalidButtonToken>),
     /// A modal that the person has submitted.
     Modal {
@@ -91,7 +91,7 @@ struct Payload {
     #[serde(default, deserialize_with = "id")]
     channel_id: String,
     channel: Option<HasId>,
-    member: Option<Member>,
+    member: Option<GuildMember>,
     user: Option<HasId>,
     data: Option<Data>,
 }
@@ -103,7 +103,7 @@ struct HasId {
 }
 
 #[derive(Deserialize)]
-struct Member {
+struct GuildMember {
     user: HasId,
 }
 
@@ -185,8 +185,8 @@ fn check(payload: Payload) -> Result<Incoming, InvalidInteraction> {
     }
     let data = payload.data.ok_or(Lacks("data"))?;
     let used = match kind {
-        InteractionType::Command => Used::Command(Options::new(data.options)),
-        InteractionType::Autocomplete => Used::Completion(Options::new(data.options)),
+        InteractionType::Command => Used::Command(FilledOptions::new(data.options)),
+        InteractionType::Autocomplete => Used::Completion(FilledOptions::new(data.options)),
         InteractionType::Component => Used::Button(ButtonAction::decode(&data.custom_id)),
         InteractionType::Modal => {
             let input = |name: &str| input(&data.components, name);

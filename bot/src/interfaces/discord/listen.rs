@@ -4,10 +4,10 @@
 use super::client::Discord;
 use super::interaction::{self, Incoming, Sender};
 use super::message::{self, UserMessage};
-use super::pending::Pending;
+use super::pending::UnstoredEvents;
 use super::receive::{self, Received};
 use super::rest::Failed;
-use super::session::Session;
+use super::session::SessionState;
 use super::{command, gateway};
 use crate::{app::App, commands::files, workers::inbox};
 use jiff::Timestamp;
@@ -63,15 +63,18 @@ async fn listen_with_lease(discord: &Arc<Discord>, lease: &Lease) {
         tracing::warn!(%error, "cannot resume the last session with Discord's gateway; starting a new one");
         None
     });
-    let listener =
-        Listener { discord: discord.clone(), session: watch::Sender::new(None), pending: Pending::default() };
+    let listener = GatewayListener {
+        discord: discord.clone(),
+        session: watch::Sender::new(None),
+        pending: UnstoredEvents::default(),
+    };
     let lost = async {
         tokio::select! {
             () = app.stop.cancelled() => {}
-            () = hold(discord, lease) => tracing::warn!("lost the lease of Discord's gateway; another replica listens"),
+            () = hold(discord, lease) => tracing::warn!("lost the lease of Discord's gateway to another replica"),
         }
     };
-    let session = stored.map(Session::stored).unwrap_or_default();
+    let session = stored.map(SessionState::stored).unwrap_or_default();
     let advice = tokio::select! {
         advice = gateway::listen(discord, &listener, session, lost) => advice,
         never = store_regularly(&listener, lease) => match never {},
@@ -91,7 +94,7 @@ async fn listen_with_lease(discord: &Arc<Discord>, lease: &Lease) {
 }
 
 /// Stores the session after each change, so that another replica can resume it.
-async fn store_regularly(listener: &Listener, lease: &Lease) -> std::convert::Infallible {
+async fn store_regularly(listener: &GatewayListener, lease: &Lease) -> std::convert::Infallible {
     let mut session = listener.session.subscribe();
     loop {
         if session.changed().await.is_ok() && listener.resumable_session().is_some() {
@@ -101,7 +104,7 @@ async fn store_regularly(listener: &Listener, lease: &Lease) -> std::convert::In
     }
 }
 
-async fn store(listener: &Listener, lease: &Lease) {
+async fn store(listener: &GatewayListener, lease: &Lease) {
     let Some(session) = listener.resumable_session() else { return };
     let (ledger, application) = (&listener.discord.app.ledger, listener.discord.api.application_id());
     match ledger.keep_gateway_session(lease, application, &session).await {
@@ -156,13 +159,13 @@ pub async fn register(discord: Arc<Discord>) {
     }
 }
 
-struct Listener {
+struct GatewayListener {
     discord: Arc<Discord>,
     session: watch::Sender<Option<GatewaySession>>,
-    pending: Pending,
+    pending: UnstoredEvents,
 }
 
-impl Listener {
+impl GatewayListener {
     /// Returns the bot's user id. Before the first session, returns the application's id, which is
     /// the same for newer applications.
     fn bot(&self) -> String {
@@ -178,8 +181,8 @@ impl Listener {
     }
 }
 
-impl gateway::Listener for Listener {
-    fn session_changed(&self, session: &Session) {
+impl gateway::Listener for GatewayListener {
+    fn session_changed(&self, session: &SessionState) {
         self.session.send_replace(session.to_store());
     }
 
@@ -225,7 +228,8 @@ async fn on_interaction(discord: &Discord, data: Value) {
     let Received { response, then, answered, is_repeated } = received;
     // Only the replica that received the event first responds.
     if !is_repeated && let Err(error) = respond(discord, &id, &token, &response).await {
-        // The event is stored, so Petrel will still handle it. Only the answer needs another way.
+        // The event is stored, so Petrel still handles it. Send a private answer through the
+        // outbox.
         tracing::warn!(%error, interaction.id = id, "could not respond to an interaction");
         if let Some((inbound, card)) = answered
             && let Err(error) = receive::answer_later(&discord.app, &inbound, &card).await

@@ -17,7 +17,7 @@ pub const WHY: &str = "why";
 
 /// The options that a person has filled in, in the order of Discord.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Options {
+pub struct FilledOptions {
     /// Pairs of name and value.
     pub given: Vec<(String, String)>,
     /// The option that the person is typing, if Discord requests completions.
@@ -38,11 +38,11 @@ pub struct RawOption {
     focused: bool,
 }
 
-impl Options {
+impl FilledOptions {
     /// Flattens nested options. Petrel registers no subcommands, but accepts them: their names become
     /// the beginning of the command.
-    pub fn new(raw: Vec<RawOption>) -> Options {
-        let mut options = Options::default();
+    pub fn new(raw: Vec<RawOption>) -> FilledOptions {
+        let mut options = FilledOptions::default();
         let mut rest = raw;
         while let Some(index) = rest.iter().position(RawOption::is_nested) {
             let nested = rest.swap_remove(index);

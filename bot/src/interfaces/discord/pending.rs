@@ -6,16 +6,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The sequence numbers of events that are not yet stored.
 #[derive(Clone, Debug, Default)]
-pub struct Pending(Arc<Mutex<BTreeSet<u64>>>);
+pub struct UnstoredEvents(Arc<Mutex<BTreeSet<u64>>>);
 
 /// An event that is not yet stored. Drop this guard when the event is stored or storing has failed.
 #[derive(Debug)]
 pub struct PendingEvent {
-    all: Pending,
+    all: UnstoredEvents,
     seq: u64,
 }
 
-impl Pending {
+impl UnstoredEvents {
     pub fn begin(&self, seq: Option<u64>) -> Option<PendingEvent> {
         let seq = seq?;
         self.numbers().insert(seq);
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn a_session_resumes_before_the_first_event_that_is_not_stored() {
-        let pending = Pending::default();
+        let pending = UnstoredEvents::default();
         assert_eq!(pending.stored_up_to(5), 5);
         let (sixth, seventh) = (pending.begin(Some(6)), pending.begin(Some(7)));
         assert_eq!(pending.stored_up_to(8), 5);

@@ -13,7 +13,7 @@ const PER_SECOND: usize = 45;
 /// The pause after the first response with status 401. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_secs(60);
 const LONGEST_PAUSE: Duration = Duration::from_secs(3_600);
-/// Petrel removes expired windows when there are more than this.
+/// Number of stored rate limit windows above which Petrel removes the expired ones.
 const WINDOWS: usize = 4_096;
 
 /// A group of calls with a common rate limit.
@@ -31,7 +31,7 @@ pub struct Route {
 
 /// The limits from the headers of a response.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Limits {
+pub struct LimitHeaders {
     pub bucket: Option<String>,
     pub remaining: Option<u32>,
     pub reset_after: Option<Duration>,
@@ -62,7 +62,7 @@ struct Window {
 
 /// The reason why a call has to wait, with the duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wait {
+pub enum RateLimitWait {
     Limit(Duration),
     /// Discord has rejected the bot's token.
     Token(Duration),
@@ -70,19 +70,19 @@ pub enum Wait {
 
 impl RateLimit {
     /// Counts a call if it is allowed now. Otherwise returns how long to wait.
-    pub fn acquire(&mut self, route: &Route, now: Instant) -> Result<(), Wait> {
+    pub fn acquire(&mut self, route: &Route, now: Instant) -> Result<(), RateLimitWait> {
         if route.as_bot {
             if let Some((until, _)) = self.pause.filter(|(until, _)| *until > now) {
-                return Err(Wait::Token(until - now));
+                return Err(RateLimitWait::Token(until - now));
             }
             if let Some(until) = self.global_until.filter(|until| *until > now) {
-                return Err(Wait::Limit(until - now));
+                return Err(RateLimitWait::Limit(until - now));
             }
             while self.sent.front().is_some_and(|at| *at + Duration::from_secs(1) <= now) {
                 self.sent.pop_front();
             }
             if let Some(first) = self.sent.front().filter(|_| self.sent.len() >= PER_SECOND) {
-                return Err(Wait::Limit(*first + Duration::from_secs(1) - now));
+                return Err(RateLimitWait::Limit(*first + Duration::from_secs(1) - now));
             }
         }
         let key = self.key(route);
@@ -90,7 +90,7 @@ impl RateLimit {
             if window.until <= now {
                 self.windows.remove(&key);
             } else if window.remaining == 0 {
-                return Err(Wait::Limit(window.until - now));
+                return Err(RateLimitWait::Limit(window.until - now));
             } else {
                 window.remaining -= 1;
             }
@@ -102,7 +102,7 @@ impl RateLimit {
     }
 
     /// Updates the limits from a response.
-    pub fn update(&mut self, route: &Route, status: u16, limits: &Limits, now: Instant) {
+    pub fn update(&mut self, route: &Route, status: u16, limits: &LimitHeaders, now: Instant) {
         if let Some(bucket) = &limits.bucket {
             self.buckets.insert(route.name, bucket.clone());
         }
@@ -133,8 +133,8 @@ impl RateLimit {
         }
         let key = self.key(route);
         if let Some(known) = self.windows.get(&key).filter(|known| known.until > now) {
-            // Responses can arrive out of order. An old response must neither allow calls that were
-            // already made, nor shorten a refusal.
+            // Responses can arrive out of order. An old response must neither raise the number of
+            // remaining calls nor shorten the wait.
             window.remaining = window.remaining.min(known.remaining);
             window.until = window.until.max(known.until.min(window.until + Duration::from_secs(1)));
         }
@@ -155,12 +155,12 @@ mod tests {
         Route { name, about: about.into(), as_bot: true }
     }
 
-    fn limits(bucket: &str, remaining: u32, after_ms: u64) -> Limits {
-        Limits {
+    fn limits(bucket: &str, remaining: u32, after_ms: u64) -> LimitHeaders {
+        LimitHeaders {
             bucket: Some(bucket.into()),
             remaining: Some(remaining),
             reset_after: Some(Duration::from_millis(after_ms)),
-            ..Limits::default()
+            ..LimitHeaders::default()
         }
     }
 
@@ -171,7 +171,7 @@ mod tests {
         limit.acquire(&post, now).unwrap();
         limit.update(&post, 200, &limits("b", 1, 500), now);
         limit.acquire(&post, now).unwrap();
-        assert_eq!(limit.acquire(&post, now), Err(Wait::Limit(Duration::from_millis(500))));
+        assert_eq!(limit.acquire(&post, now), Err(RateLimitWait::Limit(Duration::from_millis(500))));
         assert_eq!(limit.acquire(&route("POST", "2"), now), Ok(()), "another channel");
         assert_eq!(limit.acquire(&edit, now), Ok(()), "another route, until its bucket is known");
         limit.update(&edit, 200, &limits("b", 0, 500), now);
@@ -183,12 +183,15 @@ mod tests {
     fn a_429_stops_its_bucket_or_if_it_is_global_all_calls() {
         let (mut limit, now) = (RateLimit::default(), Instant::now());
         let post = route("POST", "1");
-        let refused = Limits { retry_after: Some(Duration::from_secs(2)), ..Limits::default() };
+        let refused = LimitHeaders { retry_after: Some(Duration::from_secs(2)), ..LimitHeaders::default() };
         limit.update(&post, 429, &refused, now);
-        assert_eq!(limit.acquire(&post, now), Err(Wait::Limit(Duration::from_secs(2))));
+        assert_eq!(limit.acquire(&post, now), Err(RateLimitWait::Limit(Duration::from_secs(2))));
         assert_eq!(limit.acquire(&route("POST", "2"), now), Ok(()));
-        limit.update(&post, 429, &Limits { global: true, ..refused }, now);
-        assert_eq!(limit.acquire(&route("POST", "2"), now), Err(Wait::Limit(Duration::from_secs(2))));
+        limit.update(&post, 429, &LimitHeaders { global: true, ..refused }, now);
+        assert_eq!(
+            limit.acquire(&route("POST", "2"), now),
+            Err(RateLimitWait::Limit(Duration::from_secs(2)))
+        );
         let answer = Route { as_bot: false, ..route("POST answer", "token") };
         assert_eq!(limit.acquire(&answer, now), Ok(()), "interaction endpoints have no global limit");
     }
@@ -219,14 +222,14 @@ mod tests {
         while now < begin + Duration::from_secs(24 * 3_600) {
             if limit.acquire(&post, now).is_ok() {
                 tries += 1;
-                limit.update(&post, 401, &Limits::default(), now);
+                limit.update(&post, 401, &LimitHeaders::default(), now);
             }
             now += Duration::from_secs(1);
         }
         assert!((10..40).contains(&tries), "{tries} in a day");
         let later = now + LONGEST_PAUSE;
         limit.acquire(&post, later).unwrap();
-        limit.update(&post, 200, &Limits::default(), later);
+        limit.update(&post, 200, &LimitHeaders::default(), later);
         assert_eq!(limit.acquire(&post, later), Ok(()), "the token works again");
     }
 }

@@ -4,7 +4,7 @@
 //! base URL, and without the rate limiter it hides the headers with the limits.
 
 use super::draw::PICTURE;
-use super::rate_limit::{Limits, RateLimit, Route, Wait};
+use super::rate_limit::{LimitHeaders, RateLimit, RateLimitWait, Route};
 use crate::config::discord::DiscordConfig;
 use actions::cluster::chain;
 use reqwest::header::{HeaderMap, HeaderValue};
@@ -61,7 +61,7 @@ impl Failed {
     }
 }
 
-/// A response of which Petrel needs only the id.
+/// A response from which Petrel reads only the id.
 #[derive(Clone, Debug, Deserialize)]
 struct HasId {
     id: String,
@@ -92,7 +92,7 @@ impl From<Value> for Post {
 }
 
 /// A call to Discord's REST API. Calls with the same `what` share a rate limit.
-pub struct Call {
+pub struct RestCall {
     /// The operation, which completes the error text "cannot ...".
     what: &'static str,
     method: Method,
@@ -101,20 +101,20 @@ pub struct Call {
     body: Option<Post>,
 }
 
-impl Call {
+impl RestCall {
     /// Creates a call with the bot's token. `about` is the id of the channel or guild.
-    pub fn bot(what: &'static str, method: Method, path: impl Into<String>, about: &str) -> Call {
+    pub fn bot(what: &'static str, method: Method, path: impl Into<String>, about: &str) -> RestCall {
         let route = Route { name: what, about: about.into(), as_bot: true };
-        Call { what, method, path: path.into(), route, body: None }
+        RestCall { what, method, path: path.into(), route, body: None }
     }
 
-    pub fn interaction(what: &'static str, method: Method, path: impl Into<String>, token: &str) -> Call {
+    pub fn interaction(what: &'static str, method: Method, path: impl Into<String>, token: &str) -> RestCall {
         let route = Route { name: what, about: token.into(), as_bot: false };
-        Call { what, method, path: path.into(), route, body: None }
+        RestCall { what, method, path: path.into(), route, body: None }
     }
 
-    pub fn with(self, body: impl Into<Post>) -> Call {
-        Call { body: Some(body.into()), ..self }
+    pub fn with(self, body: impl Into<Post>) -> RestCall {
+        RestCall { body: Some(body.into()), ..self }
     }
 }
 
@@ -143,27 +143,27 @@ impl Rest {
     }
 
     /// Sends a call and ignores the content of the response.
-    pub async fn done(&self, call: Call) -> Result<(), Failed> {
+    pub async fn done(&self, call: RestCall) -> Result<(), Failed> {
         self.send(call).await.map(drop)
     }
 
     /// Sends a call and returns the id of the object in the response.
-    pub async fn id(&self, call: Call) -> Result<String, Failed> {
+    pub async fn id(&self, call: RestCall) -> Result<String, Failed> {
         self.answer::<HasId>(call).await.map(|object| object.id)
     }
 
-    pub async fn answer<T: DeserializeOwned>(&self, call: Call) -> Result<T, Failed> {
+    pub async fn answer<T: DeserializeOwned>(&self, call: RestCall) -> Result<T, Failed> {
         let what = call.what;
         let body = self.send(call).await?;
         serde_json::from_slice(&body)
-            .map_err(|error| Failed::Lost { what, why: format!("it cannot be read: {error}") })
+            .map_err(|error| Failed::Lost { what, why: format!("invalid response: {error}") })
     }
 
-    async fn send(&self, call: Call) -> Result<Vec<u8>, Failed> {
+    async fn send(&self, call: RestCall) -> Result<Vec<u8>, Failed> {
         match self.rate_limit().acquire(&call.route, Instant::now()) {
             Ok(()) => {}
-            Err(Wait::Token(wait)) => return Err(Failed::Token(wait)),
-            Err(Wait::Limit(wait)) => return Err(Failed::Limited(wait)),
+            Err(RateLimitWait::Token(wait)) => return Err(Failed::Token(wait)),
+            Err(RateLimitWait::Limit(wait)) => return Err(Failed::Limited(wait)),
         }
         let what = call.what;
         let lost = |error: reqwest::Error| Failed::Lost { what, why: chain(&error.without_url()) };
@@ -232,9 +232,9 @@ fn form(boundary: &str, body: &Value, png: &[u8]) -> Vec<u8> {
     form
 }
 
-fn limits(headers: &HeaderMap) -> Limits {
+fn limits(headers: &HeaderMap) -> LimitHeaders {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    Limits {
+    LimitHeaders {
         bucket: text("x-ratelimit-bucket").map(str::to_string),
         remaining: text("x-ratelimit-remaining").and_then(|value| value.parse().ok()),
         reset_after: text("x-ratelimit-reset-after").and_then(|value| seconds(value.parse().ok()?)),
@@ -275,7 +275,7 @@ mod tests {
             ("x-ratelimit-remaining", "many"),
             ("x-ratelimit-reset-after", "NaN"),
         ]);
-        assert_eq!(junk, Limits::default());
+        assert_eq!(junk, LimitHeaders::default());
         assert_eq!(seconds(1e300), Some(Duration::from_secs(3_600)));
     }
 }

@@ -18,7 +18,7 @@ const RESUME_ATTEMPTS: u32 = 3;
 
 /// A session with Discord's gateway, and the number of failed connections.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Session {
+pub struct SessionState {
     known: Option<ResumableSession>,
     seq: Option<u64>,
     /// Whether Discord has sent `READY` or `RESUMED` on the current connection.
@@ -38,7 +38,7 @@ struct ResumableSession {
 
 /// Why a connection ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum Disconnect {
     /// Petrel stops, or has lost the lease for the gateway.
     Stopped,
     /// Discord asked for a new connection (opcode 7).
@@ -69,11 +69,15 @@ pub enum Reconnect {
     Stop(String),
 }
 
-impl Session {
+impl SessionState {
     /// Restores a session that another replica or an earlier process has stored.
-    pub fn stored(stored: GatewaySession) -> Session {
+    pub fn stored(stored: GatewaySession) -> SessionState {
         let GatewaySession { session, bot, url, seq } = stored;
-        Session { known: Some(ResumableSession { id: session, bot, url }), seq, ..Session::default() }
+        SessionState {
+            known: Some(ResumableSession { id: session, bot, url }),
+            seq,
+            ..SessionState::default()
+        }
     }
 
     pub fn to_store(&self) -> Option<GatewaySession> {
@@ -125,8 +129,8 @@ impl Session {
 
     /// Decides when to connect again after a connection has ended. `lasted` is its duration, and
     /// `chance` a random number from 0 to 1.
-    pub fn after(&mut self, ended: &Ended, lasted: Duration, chance: f64) -> Reconnect {
-        if let Ended::Closed(Some(code)) = ended
+    pub fn after(&mut self, ended: &Disconnect, lasted: Duration, chance: f64) -> Reconnect {
+        if let Disconnect::Closed(Some(code)) = ended
             && let Some(advice) = advice(*code)
         {
             return Reconnect::Stop(advice);
@@ -135,11 +139,11 @@ impl Session {
         let lasted = was_ready && lasted > LASTING;
         self.failures = if lasted { 0 } else { self.failures + 1 };
         // A request for a new connection (`Reconnect`) does not mean that the session has failed.
-        let is_fine = lasted || (was_ready && *ended == Ended::Reconnect);
+        let is_fine = lasted || (was_ready && *ended == Disconnect::Reconnect);
         self.session_failures = if is_fine { 0 } else { self.session_failures + 1 };
         let gone = match ended {
-            Ended::Invalid { resumable } => !resumable,
-            Ended::Closed(Some(code)) => {
+            Disconnect::Invalid { resumable } => !resumable,
+            Disconnect::Closed(Some(code)) => {
                 matches!(
                     *code,
                     close_codes::NOT_AUTHENTICATED
@@ -156,9 +160,9 @@ impl Session {
         let doubled = FIRST_DELAY.saturating_mul(1 << self.failures.saturating_sub(1).min(10));
         let delay = doubled.min(LONGEST_DELAY).mul_f64(0.5 + chance / 2.0);
         Reconnect::Again(match ended {
-            Ended::NoSessionsLeft(wait) => *wait,
+            Disconnect::NoSessionsLeft(wait) => *wait,
             // Discord's documentation requires a random delay from 1 to 5 seconds.
-            Ended::Invalid { .. } => Duration::from_secs_f64(1.0 + 4.0 * chance).max(delay),
+            Disconnect::Invalid { .. } => Duration::from_secs_f64(1.0 + 4.0 * chance).max(delay),
             _ if self.failures <= 1 && self.known.is_some() => Duration::ZERO,
             _ => delay,
         })
@@ -171,7 +175,7 @@ impl Session {
 fn advice(code: u16) -> Option<String> {
     let advice = match code {
         close_codes::AUTHENTICATION_FAILED => {
-            "Discord rejects the bot's token: put a new one (page Bot) into the token file"
+            "Discord rejects the bot's token: put a new token (page Bot) into the token file"
         }
         close_codes::INVALID_SHARD | close_codes::SHARDING_REQUIRED => {
             "Discord requires sharding for this bot, which Petrel does not support: remove the bot from some servers"
@@ -196,29 +200,29 @@ mod tests {
     const AT_ONCE: Duration = Duration::ZERO;
     const AN_HOUR: Duration = Duration::from_secs(3_600);
 
-    fn begun() -> Session {
-        let mut session = Session::default();
+    fn begun() -> SessionState {
+        let mut session = SessionState::default();
         session.begun(&json!({ "session_id": "s", "resume_gateway_url": "wss://resume.example", "user": { "id": "9" } }));
         session.seen(Some(42));
         session.seen(None);
         session
     }
 
-    fn failures() -> [Ended; 7] {
+    fn failures() -> [Disconnect; 7] {
         [
-            Ended::Reconnect,
-            Ended::Invalid { resumable: true },
-            Ended::Zombie,
-            Ended::Closed(None),
-            Ended::Closed(Some(4_000)),
-            Ended::Lost("reset".into()),
-            Ended::Unreachable("refused".into()),
+            Disconnect::Reconnect,
+            Disconnect::Invalid { resumable: true },
+            Disconnect::Zombie,
+            Disconnect::Closed(None),
+            Disconnect::Closed(Some(4_000)),
+            Disconnect::Lost("reset".into()),
+            Disconnect::Unreachable("refused".into()),
         ]
     }
 
     #[test]
     fn a_dropped_connection_resumes_at_once_at_discords_address() {
-        for ended in failures().into_iter().filter(|ended| !matches!(ended, Ended::Invalid { .. })) {
+        for ended in failures().into_iter().filter(|ended| !matches!(ended, Disconnect::Invalid { .. })) {
             let mut session = begun();
             assert_eq!(session.after(&ended, AN_HOUR, 0.5), Reconnect::Again(Duration::ZERO), "{ended:?}");
             assert_eq!(session.resume_url(), Some("wss://resume.example"));
@@ -231,7 +235,7 @@ mod tests {
     fn after_three_failures_of_any_kind_a_new_session_begins_at_the_address_from_the_api() {
         for ended in failures() {
             for lasted in [AT_ONCE, AN_HOUR] {
-                let mut session = Session::stored(begun().to_store().unwrap());
+                let mut session = SessionState::stored(begun().to_store().unwrap());
                 for _ in 0..2 {
                     session.after(&ended, lasted, 0.5);
                     assert!(session.resume("t").is_some(), "{ended:?} after {lasted:?}");
@@ -251,29 +255,31 @@ mod tests {
         let mut session = begun();
         for _ in 0..9 {
             session.resumed();
-            assert_eq!(session.after(&Ended::Reconnect, AN_HOUR, 0.5), Reconnect::Again(Duration::ZERO));
+            assert_eq!(session.after(&Disconnect::Reconnect, AN_HOUR, 0.5), Reconnect::Again(Duration::ZERO));
         }
         for _ in 0..9 {
             session.resumed();
-            session.after(&Ended::Reconnect, AT_ONCE, 0.5);
+            session.after(&Disconnect::Reconnect, AT_ONCE, 0.5);
         }
         assert!(session.resume("t").is_some(), "Discord asked to reconnect");
         for _ in 0..3 {
             session.resumed();
-            session.after(&Ended::Closed(None), AT_ONCE, 0.5);
+            session.after(&Disconnect::Closed(None), AT_ONCE, 0.5);
         }
         assert_eq!(session.resume("t"), None);
     }
 
     #[test]
     fn sessions_that_end_at_once_stay_below_discords_limit_of_a_thousand_per_day() {
-        let (mut session, mut begun, mut day) = (Session::default(), 0, Duration::from_secs(24 * 3_600));
+        let (mut session, mut begun, mut day) = (SessionState::default(), 0, Duration::from_secs(24 * 3_600));
         while !day.is_zero() {
             if session.resume("t").is_none() {
                 session.begun(&json!({ "session_id": "s" }));
                 begun += 1;
             }
-            let Reconnect::Again(wait) = session.after(&Ended::Closed(None), AT_ONCE, 0.5) else { panic!() };
+            let Reconnect::Again(wait) = session.after(&Disconnect::Closed(None), AT_ONCE, 0.5) else {
+                panic!()
+            };
             day = day.saturating_sub(wait);
         }
         assert!(begun < 1_000, "{begun}");
@@ -282,16 +288,17 @@ mod tests {
     #[test]
     fn another_replica_can_resume_a_stored_session() {
         let begun = begun();
-        let heir = Session::stored(begun.to_store().unwrap());
+        let heir = SessionState::stored(begun.to_store().unwrap());
         assert_eq!((heir.resume("t"), heir.resume_url()), (begun.resume("t"), begun.resume_url()));
-        assert_eq!(Session::default().to_store(), None);
+        assert_eq!(SessionState::default().to_store(), None);
     }
 
     #[test]
     fn after_a_lost_session_a_new_one_begins_within_one_to_five_seconds() {
         for chance in [0.0, 1.0] {
             let mut session = begun();
-            let Reconnect::Again(wait) = session.after(&Ended::Invalid { resumable: false }, AT_ONCE, chance)
+            let Reconnect::Again(wait) =
+                session.after(&Disconnect::Invalid { resumable: false }, AT_ONCE, chance)
             else {
                 panic!()
             };
@@ -300,7 +307,7 @@ mod tests {
         }
         for code in [4_003, 4_007, 4_009] {
             let mut session = begun();
-            session.after(&Ended::Closed(Some(code)), AT_ONCE, 0.5);
+            session.after(&Disconnect::Closed(Some(code)), AT_ONCE, 0.5);
             assert_eq!(session.resume("t"), None, "{code}");
         }
     }
@@ -308,7 +315,7 @@ mod tests {
     #[test]
     fn errors_that_need_the_operator_stop_with_advice() {
         for code in [4_004, 4_010, 4_011, 4_012, 4_013, 4_014] {
-            let Reconnect::Stop(words) = begun().after(&Ended::Closed(Some(code)), AT_ONCE, 0.5) else {
+            let Reconnect::Stop(words) = begun().after(&Disconnect::Closed(Some(code)), AT_ONCE, 0.5) else {
                 panic!("{code}")
             };
             assert!(words.contains(&code.to_string()) && words.contains("restart Petrel"), "{words}");
@@ -318,11 +325,11 @@ mod tests {
     #[test]
     fn delays_grow_to_a_minute_and_are_random() {
         let wait = |failures, chance| {
-            let mut session = Session::default();
+            let mut session = SessionState::default();
             let mut last = Duration::ZERO;
             for _ in 0..failures {
                 let Reconnect::Again(wait) =
-                    session.after(&Ended::Unreachable("refused".into()), AT_ONCE, chance)
+                    session.after(&Disconnect::Unreachable("refused".into()), AT_ONCE, chance)
                 else {
                     panic!()
                 };

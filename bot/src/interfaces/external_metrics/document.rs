@@ -54,7 +54,7 @@ fn quantity(value: f64) -> String {
 
 /// The reason of an error, a `StatusReason` of `meta/v1`.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Reason {
+pub(super) enum StatusReason {
     BadRequest,
     Forbidden,
     NotFound,
@@ -64,25 +64,25 @@ pub(super) enum Reason {
 
 /// An error that the API returns as a `Status` object.
 #[derive(Debug)]
-pub(super) struct Failure {
-    reason: Reason,
+pub(super) struct StatusError {
+    reason: StatusReason,
     message: String,
 }
 
-impl Failure {
-    pub(super) fn new(reason: Reason, message: &str) -> Failure {
-        Failure { reason, message: message.to_string() }
+impl StatusError {
+    pub(super) fn new(reason: StatusReason, message: &str) -> StatusError {
+        StatusError { reason, message: message.to_string() }
     }
 }
 
-impl IntoResponse for Failure {
+impl IntoResponse for StatusError {
     fn into_response(self) -> Response {
         let (code, reason) = match self.reason {
-            Reason::BadRequest => (StatusCode::BAD_REQUEST, "BadRequest"),
-            Reason::Forbidden => (StatusCode::FORBIDDEN, "Forbidden"),
-            Reason::NotFound => (StatusCode::NOT_FOUND, "NotFound"),
-            Reason::MethodNotAllowed => (StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed"),
-            Reason::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable"),
+            StatusReason::BadRequest => (StatusCode::BAD_REQUEST, "BadRequest"),
+            StatusReason::Forbidden => (StatusCode::FORBIDDEN, "Forbidden"),
+            StatusReason::NotFound => (StatusCode::NOT_FOUND, "NotFound"),
+            StatusReason::MethodNotAllowed => (StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed"),
+            StatusReason::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable"),
         };
         let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
             "message": self.message, "reason": reason, "code": code.as_u16()});

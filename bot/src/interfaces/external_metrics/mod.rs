@@ -11,14 +11,14 @@ use crate::app::App;
 use crate::config::ExternalMetrics;
 use crate::interfaces::forecast_options::ForecastOptions;
 use crate::interfaces::server;
-use crate::interfaces::tls::{Caller, Greeter, TlsFault};
+use crate::interfaces::tls::{Greeter, TlsFault, TlsPeer};
 use actions::query::{QueryError, expected};
 use axum::Router;
 use axum::extract::{ConnectInfo, Path, Query, State};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use document::{Failure, Reason};
+use document::{StatusError, StatusReason};
 use jiff::Timestamp;
 use serde::Deserialize;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -33,7 +33,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 const PARALLEL: usize = 4;
 
 #[derive(Clone)]
-struct Server {
+struct MetricsServer {
     app: App,
     config: Arc<ExternalMetrics>,
     turns: Arc<Semaphore>,
@@ -47,26 +47,31 @@ pub fn start(
     tasks: &TaskTracker,
 ) -> Result<(), TlsFault> {
     let greeter = Greeter::new(&config.tls, &app.stop, tasks)?;
-    let state = Server {
+    let state = MetricsServer {
         app: app.clone(),
         config: Arc::new(config.clone()),
         turns: Arc::new(Semaphore::new(PARALLEL)),
     };
-    let rules = server::Rules { limits: server::Limits::of_process(), ..server::Rules::default() };
+    let rules = server::ServerLimits {
+        limits: server::ConnectionLimits::of_process(),
+        ..server::ServerLimits::default()
+    };
     let greet = move |stream, from| greeter.clone().greet(stream, from);
     tasks.spawn(server::serve_over(listener, rules, router(state), app.stop.clone(), greet));
     Ok(())
 }
 
-fn router(server: Server) -> Router {
+fn router(server: MetricsServer) -> Router {
     let resources = "/apis/external.metrics.k8s.io/v1beta1";
     Router::new()
         .route("/apis", get(async || document::groups()))
         .route("/apis/external.metrics.k8s.io", get(async || document::group()))
         .route(resources, get(async || document::resources(METRIC)))
         .route(&format!("{resources}/namespaces/{{namespace}}/{{metric}}"), get(metric))
-        .fallback(async || Failure::new(Reason::NotFound, "there is no such path"))
-        .method_not_allowed_fallback(async || Failure::new(Reason::MethodNotAllowed, "metrics are read-only"))
+        .fallback(async || StatusError::new(StatusReason::NotFound, "there is no such path"))
+        .method_not_allowed_fallback(async || {
+            StatusError::new(StatusReason::MethodNotAllowed, "metrics are read-only")
+        })
         .layer(middleware::from_fn_with_state(server.clone(), check_name))
         .with_state(server)
 }
@@ -74,8 +79,8 @@ fn router(server: Server) -> Router {
 /// Checks the common name of the client's certificate. The TLS handshake has verified the
 /// certificate itself.
 async fn check_name(
-    State(server): State<Server>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
+    State(server): State<MetricsServer>,
+    ConnectInfo(caller): ConnectInfo<TlsPeer>,
     request: axum::extract::Request,
     next: Next,
 ) -> Response {
@@ -88,41 +93,48 @@ async fn check_name(
         "refused a client certificate, because its common name is not allowed"
     );
     let why = "the client certificate's common name is not in allowed_names of [[external_metrics]]";
-    Failure::new(Reason::Forbidden, why).into_response()
+    StatusError::new(StatusReason::Forbidden, why).into_response()
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Selector {
+struct SelectorQuery {
     label_selector: Option<String>,
 }
 
 async fn metric(
-    State(server): State<Server>,
+    State(server): State<MetricsServer>,
     Path((namespace, name)): Path<(String, String)>,
-    Query(query): Query<Selector>,
-) -> Result<Response, Failure> {
-    let bad = |why: String| Failure::new(Reason::BadRequest, &why);
+    Query(query): Query<SelectorQuery>,
+) -> Result<Response, StatusError> {
+    let bad = |why: String| StatusError::new(StatusReason::BadRequest, &why);
     let labels = labels(query.label_selector.as_deref().unwrap_or_default()).map_err(bad)?;
     let selected = Selected::parse(&labels).map_err(bad)?;
     let answered = tokio::time::timeout(ANSWER_WITHIN, answer(&server, &namespace, selected)).await;
     let (value, newest) = answered.map_err(|_| {
-        Failure::new(Reason::Unavailable, &format!("no forecast within {} s", ANSWER_WITHIN.as_secs()))
+        StatusError::new(
+            StatusReason::Unavailable,
+            &format!("no forecast within {} s", ANSWER_WITHIN.as_secs()),
+        )
     })??;
     Ok(document::values(&name, &labels, value, newest))
 }
 
 /// Returns the same forecast as `GET /api/v1/forecast`, and the time of the newest sample.
-async fn answer(server: &Server, namespace: &str, selected: Selected) -> Result<(f64, Timestamp), Failure> {
+async fn answer(
+    server: &MetricsServer,
+    namespace: &str,
+    selected: Selected,
+) -> Result<(f64, Timestamp), StatusError> {
     let _turn = server.turns.acquire().await;
-    let unavailable = |why: String| Failure::new(Reason::Unavailable, &why);
+    let unavailable = |why: String| StatusError::new(StatusReason::Unavailable, &why);
     let cluster =
         server.app.clusters.get(&server.config.cluster).map_err(|error| unavailable(error.to_string()))?;
     let ForecastOptions { metric, ahead, quantile } = &selected.options;
     let now = Timestamp::now();
     let forecast = expected(&cluster, namespace, &selected.workload, metric, *ahead, *quantile, now).await;
     let forecast = forecast.map_err(|error| match error {
-        QueryError::Invalid(why) => Failure::new(Reason::BadRequest, &why),
+        QueryError::Invalid(why) => StatusError::new(StatusReason::BadRequest, &why),
         error => unavailable(format!("there is no reliable forecast: {error}")),
     })?;
     Ok((forecast.value, Timestamp::from_second(forecast.newest).unwrap_or(now)))

@@ -8,9 +8,9 @@ use crate::{
         answer::answer_line,
         grammar::{AskLine, Line, attached, parse},
         line::{ask_of, context},
-        reply::{Answer, Caller, Reply, Stop},
+        reply::{Caller, CommandResult, Reply, Stop},
     },
-    config::Budget,
+    config::AgentLimits,
 };
 use actions::{gate::Submitted, policy::Access};
 use futures::FutureExt;
@@ -23,7 +23,7 @@ use serde_json::{Map, Value, json};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// An agent cannot repeat a denied request for this time.
+/// How long an agent must wait before it can repeat a denied request.
 const DENIAL_LASTS: SignedDuration = SignedDuration::from_hours(24);
 /// Maximum number of earlier requests that Petrel compares with a plan. An agent cannot make more
 /// requests in a day.
@@ -39,9 +39,9 @@ pub struct Agent {
     pub actor: Actor,
     /// The name of the agent on cards, such as `agent claude`.
     pub name: String,
-    pub budget: Budget,
-    /// The key of the only request that the agent may make. If empty, each plan can become a
-    /// request.
+    pub budget: AgentLimits,
+    /// Limits the agent to one request, with this idempotency key. If `None`, each plan can become
+    /// a request.
     pub only_request: Option<String>,
 }
 
@@ -57,7 +57,7 @@ impl From<Reply> for ToolResult {
             Reply::Said(card) | Reply::Private(card) => ToolResult { card: *card, is_error: false },
             Reply::Wrong(card) | Reply::Trouble(card) => ToolResult { card: *card, is_error: true },
             Reply::Refused(refusal) => ToolResult { card: draw::refusal(&refusal), is_error: true },
-            Reply::Request(_) => wrong("Use plan_change and request_change.").into(),
+            Reply::Request(_) => wrong("To make a change, use plan_change and request_change.").into(),
         }
     }
 }
@@ -75,14 +75,14 @@ impl Agent {
         }
     }
 
-    async fn answer(&self, tool: &str, arguments: Map<String, Value>) -> Answer {
+    async fn answer(&self, tool: &str, arguments: Map<String, Value>) -> CommandResult {
         let text = |name: &str| {
             let text = arguments.get(name).and_then(Value::as_str);
-            text.ok_or_else(|| Stop::Reply(wrong(&format!("{tool} needs the text '{name}'"))))
+            text.ok_or_else(|| Stop::Reply(wrong(&format!("{tool} needs the string argument '{name}'"))))
         };
-        let Budget { reads_per_minute, .. } = self.budget;
+        let AgentLimits { reads_per_minute, .. } = self.budget;
         if !self.app.rates.admit(self.actor.as_str(), 1, reads_per_minute, Instant::now()) {
-            let why = format!("You may make {reads_per_minute} calls per minute. Wait before the next one.");
+            let why = format!("You may make {reads_per_minute} calls per minute. Try again later.");
             return Ok(wrong(&why));
         }
         match tool {
@@ -104,7 +104,7 @@ impl Agent {
     }
 
     /// Stores a dry run of a command and returns its plan.
-    async fn plan(&self, command: &str) -> Answer {
+    async fn plan(&self, command: &str) -> CommandResult {
         let (app, now) = (&self.app, Timestamp::now());
         // Petrel does not store the file of a dry run, which the later request would need.
         if attached(command).1.is_some() {
@@ -117,13 +117,13 @@ impl Agent {
             Ok(Line::Ask(line)) if !line.break_glass && !line.dry_run => line,
             Ok(_) => {
                 return Ok(wrong(
-                    "Only a command that changes a cluster can be planned, without break-glass and --dry-run.",
+                    "plan_change needs a command that changes a cluster. Do not use break-glass or --dry-run.",
                 ));
             }
             Err(card) => return Ok(Reply::Wrong(card)),
         };
         if has_link(&line) {
-            return Ok(wrong("Write this without links. People would trust them because they trust Petrel."));
+            return Ok(wrong("Remove the links from the command. Agents may not show links to approvers."));
         }
         let key = format!("{}:{}", self.actor, RequestId::new());
         let caller = Caller { actor: self.actor.clone(), who, place: None, key, now };
@@ -139,7 +139,7 @@ impl Agent {
 
     /// Asks people to approve a planned change. Repeated calls for the same plan create only one
     /// request.
-    async fn request(&self, plan: &str) -> Answer {
+    async fn request(&self, plan: &str) -> CommandResult {
         let (app, now) = (&self.app, Timestamp::now());
         let planned = match plan.trim().parse() {
             Ok(id) => app.ledger.view(id).await?.map(|view| view.request),
@@ -194,7 +194,7 @@ impl Agent {
             let (id, note) = (earlier.id.short(), earlier.note.as_deref().unwrap_or("denied"));
             let reason = match earlier.state {
                 RequestState::Awaiting => {
-                    format!("Request {id} asks for this change. Wait for the decision.")
+                    format!("Request {id} already asks for this change. Wait for the decision.")
                 }
                 _ => format!(
                     "Request {id} for this change was {note}. An agent cannot ask again within a day, but a person can."

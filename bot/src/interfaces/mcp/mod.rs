@@ -10,7 +10,7 @@ mod repeated;
 pub mod tools;
 
 use super::{api::Problem, bearer, server::KnownSender};
-use crate::{app::App, cards::draw, config::Budget};
+use crate::{app::App, cards::draw, config::AgentLimits};
 use agent::{Agent, ToolResult};
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -33,7 +33,7 @@ const BODY_BYTES: usize = 32 * 1024;
 
 const INSTRUCTIONS: &str = "Petrel changes Kubernetes clusters after people have approved. To change something, call \
     plan_change, check the plan, and call request_change. Then people decide, which can take hours: get_request shows the \
-    result. Only people can approve, cancel or retry. If they deny a change, do not try to reach it in another way.";
+    result. Only people can approve, cancel or retry. If they deny a change, do not try to make it in another way.";
 
 pub fn router() -> Router<App> {
     Router::new().route("/mcp", routing::any(serve))
@@ -62,7 +62,7 @@ async fn caller(app: &App, headers: &HeaderMap) -> Result<Agent, Problem> {
         Some(known) => (known.name.clone(), format!("agent {}", known.name), known.budget),
         None => {
             let session = bearer::session(app, token, Timestamp::now()).await?.ok_or_else(unknown)?;
-            (session.actor.to_string(), "an agent".into(), Budget::default())
+            (session.actor.to_string(), "an agent".into(), AgentLimits::default())
         }
     };
     let actor = format!("agent:{identity}").parse().map_err(|_| unknown())?;

@@ -56,8 +56,8 @@ fn objects(request: &Request) -> BTreeSet<String> {
 /// Returns the fields that a plan adds (`+`) or removes (`-`) according to the diff of its dry run.
 fn lines(request: &Request, sign: char) -> BTreeSet<String> {
     let diff = without_own(request, &format!("\n{}", request.plan.diff));
-    // Ignore sections about messages. The diff of a runbook has a section for each step, such as
-    // `@@ 2. notify #ops @@`.
+    // Ignore steps that only send messages. The diff of a runbook has a section for each step, such
+    // as `@@ 2. notify #ops @@`.
     let is_change = |section: &&str| {
         let number =
             section.trim_start().split_once(". ").and_then(|(number, _)| number.parse::<usize>().ok());

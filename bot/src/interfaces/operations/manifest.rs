@@ -59,7 +59,7 @@ fn version(api: &str, is_stored: bool, fields: Value) -> Value {
     let mut spec = json!({"type": "object", "required": ["action"], "properties": fields});
     spec["properties"]["why"] = text("The reason, for approvers and the audit log");
     spec["properties"]["ticket"] = text("The ticket that the change belongs to");
-    spec["properties"]["requestedBy"] = text("Who has created this object. Petrel sets it");
+    spec["properties"]["requestedBy"] = text("The creator of this object. Petrel sets this field");
     let condition = ["type", "status", "reason", "message", "lastTransitionTime"];
     let condition = json!({"type": "object", "properties": texts(&condition)});
     let mut status = json!({"type": "object", "properties": texts(&["request", "state", "message", "url"])});
@@ -107,10 +107,10 @@ fn actions() -> Value {
 
 fn old_fields() -> Value {
     let parameters = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
-    json!({"action": text("Such as scale"), "target": text(TARGET), "parameters": parameters})
+    json!({"action": text("The action, such as scale"), "target": text(TARGET), "parameters": parameters})
 }
 
-const TARGET: &str = "Such as deploy/checkout, in the namespace of this object";
+const TARGET: &str = "The target in the namespace of this object, such as deploy/checkout";
 
 /// Returns an action's schema from the HTTP API, without the parts that structural schemas of
 /// Kubernetes do not allow.

@@ -31,7 +31,7 @@ use tokio_util::task::TaskTracker;
 const BODY_BYTES: usize = 4 * 1024 * 1024;
 
 #[derive(Clone)]
-struct Server {
+struct WebhookServer {
     app: App,
     config: Arc<Operations>,
 }
@@ -44,14 +44,17 @@ pub fn start(
     tasks: &TaskTracker,
 ) -> Result<(), TlsFault> {
     let greeter = Greeter::new(&config.tls, &app.stop, tasks)?;
-    let rules = server::Rules { limits: server::Limits::of_process(), ..server::Rules::default() };
+    let rules = server::ServerLimits {
+        limits: server::ConnectionLimits::of_process(),
+        ..server::ServerLimits::default()
+    };
     let greet = move |stream, from| greeter.clone().greet(stream, from);
     tasks.spawn(server::serve_over(listener, rules, router(app, config), app.stop.clone(), greet));
     Ok(())
 }
 
 pub fn router(app: &App, config: &Operations) -> Router {
-    let server = Server { app: app.clone(), config: Arc::new(config.clone()) };
+    let server = WebhookServer { app: app.clone(), config: Arc::new(config.clone()) };
     Router::new()
         .route("/{cluster}/{token}/admit", post(admit))
         .route("/{cluster}/{token}/convert", post(convert))
@@ -59,7 +62,7 @@ pub fn router(app: &App, config: &Operations) -> Router {
         .with_state(server)
 }
 
-impl Server {
+impl WebhookServer {
     /// Reads a call after checking the token in its URL. API servers send no other credentials.
     async fn read(&self, cluster: &String, token: &str, call: Request) -> Result<Value, StatusCode> {
         let is_known = bearer::is_same(token, &self.config.token) && self.config.clusters.contains(cluster);
@@ -74,7 +77,7 @@ impl Server {
 
 /// Handles an `AdmissionReview`.
 async fn admit(
-    State(server): State<Server>,
+    State(server): State<WebhookServer>,
     Path((cluster, token)): Path<(String, String)>,
     call: Request,
 ) -> Result<Json<Value>, StatusCode> {
@@ -126,7 +129,7 @@ fn changed(request: &Value) -> Result<Value, String> {
 
 /// Handles a `ConversionReview`.
 async fn convert(
-    State(server): State<Server>,
+    State(server): State<WebhookServer>,
     Path((cluster, token)): Path<(String, String)>,
     call: Request,
 ) -> Result<Json<Value>, StatusCode> {

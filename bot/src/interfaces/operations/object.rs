@@ -83,8 +83,10 @@ fn line(object: &Value, cluster: &str) -> Result<String, String> {
     };
     // Refuse changes of other clusters. A cluster names its own users, so another cluster cannot
     // trust these names.
-    if name.starts_with("helm-") && parameters.contains_key("then") {
-        return Err("then: an Operation changes only its own cluster".into());
+    let all = actions::catalogue::action(name).map_or(&[][..], |action| action.definition().parameters);
+    let next = all.iter().find(|parameter| parameter.kind == actions::catalogue::Kind::NextClusters);
+    if let Some(next) = next.filter(|next| parameters.contains_key(&next.field())) {
+        return Err(format!("remove `{}`: an Operation changes only its own cluster", next.name));
     }
     let namespace = object["metadata"]["namespace"].as_str().map(str::to_string);
     let action = ActionBody { name: name.clone(), target, cluster: cluster.into(), namespace, parameters };

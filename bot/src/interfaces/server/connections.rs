@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
-/// [`Connections::shrink`] never sets a lower limit than this.
+/// The lowest limit that [`Connections::shrink`] can set.
 const LEAST: usize = 16;
 /// Duration of a temporary lower limit.
 const SHRUNK: Duration = Duration::from_secs(60);
@@ -18,38 +18,38 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 /// Maximum numbers of open connections. A further connection replaces the one that has been idle
 /// for longest, so that new clients and health checks always get a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct ConnectionLimits {
     pub total: usize,
     /// The limit for an IPv4 address or an IPv6 /64 network. A browser opens up to six connections,
     /// and a whole office may share one address.
     pub per_network: usize,
 }
 
-impl Default for Limits {
-    fn default() -> Limits {
-        Limits { total: 4096, per_network: 256 }
+impl Default for ConnectionLimits {
+    fn default() -> ConnectionLimits {
+        ConnectionLimits { total: 4096, per_network: 256 }
     }
 }
 
-impl Limits {
+impl ConnectionLimits {
     /// Raises the process's limit of open files as far as allowed, and returns limits that use up
     /// to a quarter of it. The rest is for databases, clusters and chats.
-    pub fn of_process() -> Limits {
+    pub fn of_process() -> ConnectionLimits {
         use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
         let files = getrlimit(Resource::Nofile);
         let raised = Rlimit { current: files.maximum, maximum: files.maximum };
         let files = if setrlimit(Resource::Nofile, raised).is_ok() { files.maximum } else { files.current };
-        let Limits { total, per_network } = Limits::default();
+        let ConnectionLimits { total, per_network } = ConnectionLimits::default();
         let total = files.map_or(total, |files| total.min(files as usize / 4));
-        Limits { total, per_network: per_network.min(total / 2) }
+        ConnectionLimits { total, per_network: per_network.min(total / 2) }
     }
 }
 
 #[derive(Clone)]
-pub struct Connections(Arc<Mutex<Table>>);
+pub struct Connections(Arc<Mutex<OpenConnections>>);
 
-struct Table {
-    limits: Limits,
+struct OpenConnections {
+    limits: ConnectionLimits,
     open: HashMap<u64, OpenConnection>,
     /// The number of connections from each network, without trusted proxies.
     by_network: HashMap<IpAddr, usize>,
@@ -71,7 +71,7 @@ struct OpenConnection {
 }
 
 /// An open connection. Dropping this value allows another connection.
-pub struct Connection {
+pub struct ConnectionPermit {
     of: Connections,
     id: u64,
     is_proxied: bool,
@@ -79,12 +79,12 @@ pub struct Connection {
 }
 
 /// Marks a response as being in progress until this value is dropped.
-pub struct Answering(Arc<Connection>);
+pub struct Answering(Arc<ConnectionPermit>);
 
 impl Connections {
-    pub fn new(limits: Limits) -> Connections {
+    pub fn new(limits: ConnectionLimits) -> Connections {
         let (open, by_network) = (HashMap::new(), HashMap::new());
-        Connections(Arc::new(Mutex::new(Table {
+        Connections(Arc::new(Mutex::new(OpenConnections {
             limits,
             open,
             by_network,
@@ -96,7 +96,7 @@ impl Connections {
 
     /// Adds a connection, and closes another one if there are too many. Only the total limit
     /// applies to trusted proxies, because they serve many clients.
-    pub fn open(&self, from: IpAddr, is_proxied: bool, now: Instant) -> Connection {
+    pub fn open(&self, from: IpAddr, is_proxied: bool, now: Instant) -> ConnectionPermit {
         let (network, displaced) = (network(from), CancellationToken::new());
         let mut table = self.table();
         let crowded = !is_proxied && table.by_network.get(&network) >= Some(&table.limits.per_network);
@@ -118,7 +118,7 @@ impl Connections {
             displaced: displaced.clone(),
         };
         table.open.insert(id, entry);
-        Connection { of: self.clone(), id, is_proxied, displaced }
+        ConnectionPermit { of: self.clone(), id, is_proxied, displaced }
     }
 
     /// Lowers the limit for a minute after the system has refused a connection. Sets it to nine
@@ -135,12 +135,12 @@ impl Connections {
         begins.then_some(limit)
     }
 
-    fn table(&self) -> MutexGuard<'_, Table> {
+    fn table(&self) -> MutexGuard<'_, OpenConnections> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Table {
+impl OpenConnections {
     /// Returns the current maximum number of connections.
     fn total(&self, now: Instant) -> usize {
         let shrunk = self.shrunk.filter(|(_, since)| now.duration_since(*since) < SHRUNK);
@@ -198,7 +198,7 @@ impl Table {
     }
 }
 
-impl Connection {
+impl ConnectionPermit {
     pub fn is_proxied(&self) -> bool {
         self.is_proxied
     }
@@ -228,7 +228,7 @@ impl Connection {
     }
 }
 
-impl Drop for Connection {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.of.table().remove(self.id);
     }
@@ -250,13 +250,13 @@ mod tests {
         IpAddr::from([198, 51, 100, last])
     }
 
-    fn is_open(connection: &Connection) -> bool {
+    fn is_open(connection: &ConnectionPermit) -> bool {
         !connection.displaced.is_cancelled()
     }
 
     #[test]
     fn a_full_server_closes_the_connection_that_was_idle_for_longest() {
-        let (all, start) = (Connections::new(Limits { total: 3, per_network: 3 }), Instant::now());
+        let (all, start) = (Connections::new(ConnectionLimits { total: 3, per_network: 3 }), Instant::now());
         let at = |second| start + Duration::from_secs(second);
         let open: Vec<_> = (0..3).map(|n| all.open(address(n), false, at(n.into()))).collect();
         open[0].asked(at(9));
@@ -269,7 +269,8 @@ mod tests {
 
     #[test]
     fn after_the_system_refused_a_connection_the_limit_is_lower_for_a_minute() {
-        let (all, now) = (Connections::new(Limits { total: 1000, per_network: 1000 }), Instant::now());
+        let (all, now) =
+            (Connections::new(ConnectionLimits { total: 1000, per_network: 1000 }), Instant::now());
         let open: Vec<_> = (0..100).map(|n| all.open(address(n), false, now)).collect();
         assert_eq!(all.shrink(now), Some(90));
         let count = || open.iter().filter(|one| is_open(one)).count();
@@ -283,7 +284,7 @@ mod tests {
 
     #[test]
     fn idle_connections_are_closed_before_live_pages_and_proxies() {
-        let (all, start) = (Connections::new(Limits { total: 3, per_network: 3 }), Instant::now());
+        let (all, start) = (Connections::new(ConnectionLimits { total: 3, per_network: 3 }), Instant::now());
         let (proxy, live) = (all.open(address(1), true, start), Arc::new(all.open(ANN, false, start)));
         let answering = live.answering();
         for n in 2..9 {
@@ -299,7 +300,7 @@ mod tests {
 
     #[test]
     fn an_address_at_its_limit_loses_its_own_connections_but_a_proxy_does_not() {
-        let (all, now) = (Connections::new(Limits { total: 100, per_network: 2 }), Instant::now());
+        let (all, now) = (Connections::new(ConnectionLimits { total: 100, per_network: 2 }), Instant::now());
         let other = all.open(ANN, false, now);
         let same_network = |n: u16| IpAddr::from([0x2001, 0xdb8, 0, 0, n, 0, 0, 1]);
         let greedy: Vec<_> = (0..5).map(|n| all.open(same_network(n), false, now)).collect();

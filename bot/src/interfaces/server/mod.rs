@@ -7,14 +7,14 @@ mod connections;
 
 pub use body::KnownSender;
 pub use client::{ClientAddress, network};
-pub use connections::Limits;
+pub use connections::ConnectionLimits;
 
 use crate::config::TrustedProxies;
 use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::ConnectInfo;
 use body::{LimitedBody, PLACES};
-use connections::{Connection, Connections};
+use connections::{ConnectionPermit, Connections};
 use http_body_util::BodyExt;
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -67,15 +67,15 @@ const ACCEPT_AGAIN: Duration = Duration::from_millis(250);
 
 /// The limits of one server.
 #[derive(Clone, Debug, Default)]
-pub struct Rules {
+pub struct ServerLimits {
     pub timeouts: Timeouts,
-    pub limits: Limits,
+    pub limits: ConnectionLimits,
     pub proxies: TrustedProxies,
 }
 
 /// Serves HTTP/1.1 without TLS until `stop` is cancelled, and then finishes the requests in
 /// progress. Handlers get the client's address from [`ClientAddress`].
-pub async fn serve(listener: TcpListener, rules: Rules, router: Router, stop: CancellationToken) {
+pub async fn serve(listener: TcpListener, rules: ServerLimits, router: Router, stop: CancellationToken) {
     serve_over(listener, rules, router, stop, async |stream, peer| Some((stream, peer))).await;
 }
 
@@ -83,7 +83,7 @@ pub async fn serve(listener: TcpListener, rules: Rules, router: Router, stop: Ca
 /// the second value of its result as [`ConnectInfo`].
 pub async fn serve_over<G, F, S, I>(
     listener: TcpListener,
-    rules: Rules,
+    rules: ServerLimits,
     router: Router,
     stop: CancellationToken,
     greet: G,
@@ -93,7 +93,7 @@ pub async fn serve_over<G, F, S, I>(
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     I: Clone + Send + Sync + 'static,
 {
-    let Rules { timeouts, limits, proxies } = rules;
+    let ServerLimits { timeouts, limits, proxies } = rules;
     let (connections, graceful) = (Connections::new(limits), GracefulShutdown::new());
     let places = Arc::new(Semaphore::new(PLACES));
     while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
@@ -138,7 +138,7 @@ async fn talk<S, I>(
     router: Router,
     timeouts: Timeouts,
     places: &Arc<Semaphore>,
-    connection: &Arc<Connection>,
+    connection: &Arc<ConnectionPermit>,
     watcher: Watcher,
 ) where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,

@@ -19,7 +19,7 @@ struct Served {
     left: mpsc::UnboundedReceiver<()>,
 }
 
-async fn start(timeouts: Timeouts, limits: Limits) -> Served {
+async fn start(timeouts: Timeouts, limits: ConnectionLimits) -> Served {
     let (leaves, left) = mpsc::unbounded_channel();
     let live = move || {
         let leaving = Leaving(leaves.clone());
@@ -40,7 +40,7 @@ async fn start(timeouts: Timeouts, limits: Limits) -> Served {
         .route("/live", get(live));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, stop) = (listener.local_addr().unwrap(), CancellationToken::new());
-    let rules = Rules { timeouts, limits, ..Rules::default() };
+    let rules = ServerLimits { timeouts, limits, ..ServerLimits::default() };
     let ended = tokio::spawn(serve(listener, rules, router, stop.clone()));
     Served { address, stop, ended, left }
 }
@@ -79,7 +79,7 @@ async fn read(mut stream: TcpStream) -> String {
 #[tokio::test]
 async fn a_client_that_never_finishes_its_headers_is_disconnected() {
     let timeouts = Timeouts { first_request: Duration::from_millis(50), ..Timeouts::default() };
-    let served = start(timeouts, Limits::default()).await;
+    let served = start(timeouts, ConnectionLimits::default()).await;
     for begun in ["", "GET /healthz HTTP/1.1\r\nhost: pet"] {
         assert_eq!(read(served.connect(2, begun).await).await, "");
     }
@@ -89,7 +89,7 @@ async fn a_client_that_never_finishes_its_headers_is_disconnected() {
 #[tokio::test]
 async fn an_idle_connection_is_closed_after_its_last_request() {
     let timeouts = Timeouts { next_request: Duration::from_millis(300), ..Timeouts::default() };
-    let served = start(timeouts, Limits::default()).await;
+    let served = start(timeouts, ConnectionLimits::default()).await;
     let request = "GET /healthz HTTP/1.1\r\nhost: petrel\r\n\r\n";
     let text = read(served.connect(2, &format!("{request}{request}")).await).await;
     assert_eq!(text.matches("content-length: 2\r\n").count(), 2, "{text}");
@@ -98,7 +98,7 @@ async fn an_idle_connection_is_closed_after_its_last_request() {
 #[tokio::test]
 async fn a_slow_body_is_refused_after_its_deadline() {
     let timeouts = Timeouts { body: Duration::from_millis(100), ..Timeouts::default() };
-    let served = start(timeouts, Limits::default()).await;
+    let served = start(timeouts, ConnectionLimits::default()).await;
     let head = "POST /say HTTP/1.1\r\nhost: petrel\r\ncontent-length: 100000\r\n\r\n";
     let (reading, mut writing) = served.connect(2, head).await.into_split();
     let drip = async {
@@ -120,7 +120,7 @@ async fn a_slow_body_is_refused_after_its_deadline() {
 
 #[tokio::test]
 async fn few_large_bodies_are_received_at_the_same_time() {
-    let served = start(Timeouts::default(), Limits::default()).await;
+    let served = start(Timeouts::default(), ConnectionLimits::default()).await;
     let head = "POST /say HTTP/1.1\r\nhost: petrel\r\nconnection: close\r\ncontent-length: 100000\r\n\r\n";
     let mut begun = Vec::new();
     for _ in 0..PLACES {
@@ -141,7 +141,7 @@ async fn few_large_bodies_are_received_at_the_same_time() {
 
 #[tokio::test]
 async fn idle_connections_from_many_addresses_do_not_stop_health_checks_and_live_pages() {
-    let mut served = start(Timeouts::default(), Limits { total: 40, per_network: 10 }).await;
+    let mut served = start(Timeouts::default(), ConnectionLimits { total: 40, per_network: 10 }).await;
     let mut live = served.connect(200, "GET /live HTTP/1.1\r\nhost: petrel\r\n\r\n").await;
     live.read_exact(&mut [0; 1000]).await.unwrap();
     let mut idle = Vec::new();
@@ -161,14 +161,14 @@ async fn idle_connections_from_many_addresses_do_not_stop_health_checks_and_live
 #[tokio::test]
 async fn a_client_that_does_not_read_is_disconnected() {
     let timeouts = Timeouts { reading: Duration::from_millis(300), ..Timeouts::default() };
-    let mut served = start(timeouts, Limits::default()).await;
+    let mut served = start(timeouts, ConnectionLimits::default()).await;
     let _unread = served.connect(2, "GET /live HTTP/1.1\r\nhost: petrel\r\n\r\n").await;
     tokio::time::timeout(WITHIN, served.left.recv()).await.expect("the page ends");
 }
 
 #[tokio::test]
 async fn a_stopping_server_finishes_requests_and_accepts_no_new_connections() {
-    let served = start(Timeouts::default(), Limits::default()).await;
+    let served = start(Timeouts::default(), ConnectionLimits::default()).await;
     let head = "POST /say HTTP/1.1\r\nhost: petrel\r\ncontent-length: 5\r\n\r\n";
     let mut asked = served.connect(2, head).await;
     // The second answer shows that the server has read the first request's headers.

@@ -3,7 +3,7 @@
 //! otherwise make Petrel believe that the message was not posted.
 
 use super::draw::{Message, limit};
-use super::failure::Failure;
+use super::failure::SlackFailure;
 use crate::config::slack::is_loopback;
 use actions::cluster::chain;
 use anyhow::{Context, Result};
@@ -56,7 +56,7 @@ pub struct Posted {
 }
 
 #[derive(Deserialize)]
-struct Nothing {}
+struct EmptyResponse {}
 
 impl Api {
     /// Creates a client. `base` is a URL such as `https://slack.com/api`. Only loopback addresses
@@ -88,13 +88,13 @@ impl Api {
     }
 
     /// Returns the owner of the token (`auth.test`).
-    pub async fn identity(&self) -> Result<Identity, Failure> {
+    pub async fn identity(&self) -> Result<Identity, SlackFailure> {
         self.call("auth.test", &serde_json::json!({}), CALL_WITHIN).await
     }
 
     /// Posts a message (`chat.postMessage`). Its metadata names the card, so that [`Api::find`]
     /// finds the message.
-    pub async fn post(&self, channel: &str, message: &Message, card: &str) -> Result<Posted, Failure> {
+    pub async fn post(&self, channel: &str, message: &Message, card: &str) -> Result<Posted, SlackFailure> {
         let metadata = SlackMessageMetadata::new(EVENT_TYPE.into())
             .with_event_payload(HashMap::from([("card".to_string(), card.to_string())]));
         let request =
@@ -107,27 +107,32 @@ impl Api {
     }
 
     /// Edits a message (`chat.update`). Slack keeps the metadata.
-    pub async fn update(&self, at: &Posted, message: &Message) -> Result<(), Failure> {
+    pub async fn update(&self, at: &Posted, message: &Message) -> Result<(), SlackFailure> {
         let (channel, ts) = (at.channel.as_str(), at.ts.as_str());
         let request = SlackApiChatUpdateRequest::new(channel.into(), content(message), ts.into())
             .with_link_names(false)
             .with_parse("none".into());
-        let _: Nothing = self.call("chat.update", &request, CALL_WITHIN).await?;
+        let _: EmptyResponse = self.call("chat.update", &request, CALL_WITHIN).await?;
         Ok(())
     }
 
     /// Shows a message to one person until they reload Slack (`chat.postEphemeral`).
-    pub async fn post_ephemeral(&self, channel: &str, user: &str, message: &Message) -> Result<(), Failure> {
+    pub async fn post_ephemeral(
+        &self,
+        channel: &str,
+        user: &str,
+        message: &Message,
+    ) -> Result<(), SlackFailure> {
         let request = SlackApiChatPostEphemeralRequest::new(channel.into(), user.into(), content(message))
             .with_link_names(false)
             .with_parse("none".into());
-        let _: Nothing = self.call("chat.postEphemeral", &request, CALL_WITHIN).await?;
+        let _: EmptyResponse = self.call("chat.postEphemeral", &request, CALL_WITHIN).await?;
         Ok(())
     }
 
     /// Posts an answer to a `response_url`, for one person or for the whole channel. This needs no
     /// token.
-    pub async fn respond(&self, url: &str, message: &Message, to_all: bool) -> Result<(), Failure> {
+    pub async fn respond(&self, url: &str, message: &Message, to_all: bool) -> Result<(), SlackFailure> {
         // slack-morphism's type lacks `response_type`.
         #[derive(Serialize)]
         struct Response<'a> {
@@ -136,7 +141,7 @@ impl Api {
             #[serde(flatten)]
             content: SlackMessageContent,
         }
-        let unusable = |why: String| Failure::Refused { code: why, needed: None };
+        let unusable = |why: String| SlackFailure::Refused { code: why, needed: None };
         let url = Url::parse(url).map_err(|error| unusable(error.to_string()))?;
         let response_type = if to_all { "in_channel" } else { "ephemeral" };
         let response = Response { response_type, replace_original: false, content: content(message) };
@@ -147,13 +152,13 @@ impl Api {
             tracing_span: &span,
             is_sensitive_url: true,
         };
-        let post = self.client.http_api.connector.http_post_uri::<_, Nothing>(url, &response, context);
+        let post = self.client.http_api.connector.http_post_uri::<_, EmptyResponse>(url, &response, context);
         within(CALL_WITHIN, async { confirmed(post.await) }).await
     }
 
     /// Uploads a PNG and returns its file id. Slack shows the file only in messages that contain
     /// it.
-    pub async fn upload(&self, alt: &str, png: &[u8]) -> Result<SlackFileId, Failure> {
+    pub async fn upload(&self, alt: &str, png: &[u8]) -> Result<SlackFileId, SlackFailure> {
         #[derive(Deserialize)]
         struct Place {
             upload_url: Url,
@@ -176,22 +181,22 @@ impl Api {
             png,
             context,
         );
-        within(CALL_WITHIN, async { confirmed::<Nothing>(upload.await) }).await?;
+        within(CALL_WITHIN, async { confirmed::<EmptyResponse>(upload.await) }).await?;
         let file =
             SlackApiFilesComplete::new(place.file_id.clone()).with_title(alt.chars().take(200).collect());
         let request = SlackApiFilesCompleteUploadExternalRequest::new(vec![file]);
-        let _: Nothing = self.call("files.completeUploadExternal", &request, CALL_WITHIN).await?;
+        let _: EmptyResponse = self.call("files.completeUploadExternal", &request, CALL_WITHIN).await?;
         Ok(place.file_id)
     }
 
-    pub async fn open_form(&self, trigger: &str, view: &SlackView) -> Result<(), Failure> {
+    pub async fn open_form(&self, trigger: &str, view: &SlackView) -> Result<(), SlackFailure> {
         let request = SlackApiViewsOpenRequest::new(trigger.into(), view.clone());
-        let _: Nothing = self.call("views.open", &request, FORM_WITHIN).await?;
+        let _: EmptyResponse = self.call("views.open", &request, FORM_WITHIN).await?;
         Ok(())
     }
 
     /// Returns the channel for direct messages with a person (`conversations.open`).
-    pub async fn direct(&self, user: &str) -> Result<String, Failure> {
+    pub async fn direct(&self, user: &str) -> Result<String, SlackFailure> {
         #[derive(Deserialize)]
         struct Opened {
             channel: Id,
@@ -207,7 +212,7 @@ impl Api {
 
     /// Searches a channel's newest messages for a card. Ignores messages older than `since`, in
     /// Unix seconds.
-    pub async fn find(&self, channel: &str, card: &str, since: u64) -> Result<Option<Posted>, Failure> {
+    pub async fn find(&self, channel: &str, card: &str, since: u64) -> Result<Option<Posted>, SlackFailure> {
         #[derive(Deserialize)]
         struct History {
             #[serde(default)]
@@ -264,7 +269,7 @@ impl Api {
 
     /// Returns the URL for a Socket Mode connection (`apps.connections.open`). Needs an app-level
     /// token.
-    pub async fn socket(&self) -> Result<String, Failure> {
+    pub async fn socket(&self) -> Result<String, SlackFailure> {
         #[derive(Deserialize)]
         struct Opened {
             url: String,
@@ -278,8 +283,8 @@ impl Api {
         &self,
         method: &str,
         form: &[(&str, &str)],
-    ) -> Result<T, Failure> {
-        let invalid = |why: String| Failure::Refused { code: why, needed: None };
+    ) -> Result<T, SlackFailure> {
+        let invalid = |why: String| SlackFailure::Refused { code: why, needed: None };
         let url =
             Url::parse(&format!("{}/{method}", self.base)).map_err(|error| invalid(error.to_string()))?;
         let body = serde_urlencoded::to_string(form).map_err(|error| invalid(error.to_string()))?;
@@ -294,7 +299,7 @@ impl Api {
         method: &str,
         request: &(impl Serialize + Send + Sync),
         most: Duration,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, SlackFailure> {
         let session = self.client.open_session(&self.token);
         within(most, session.http_session_api.http_post(method, request, None)).await
     }
@@ -321,48 +326,50 @@ fn content(message: &Message) -> SlackMessageContent {
 async fn within<T>(
     most: Duration,
     call: impl Future<Output = Result<T, SlackClientError>>,
-) -> Result<T, Failure> {
+) -> Result<T, SlackFailure> {
     match tokio::time::timeout(most, call).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(error)) => Err(failure(error)),
-        Err(_) => Err(Failure::Unclear(format!("no answer from Slack within {} ms", most.as_millis()))),
+        Err(_) => Err(SlackFailure::Unclear(format!("no answer from Slack within {} ms", most.as_millis()))),
     }
 }
 
 /// Converts an error of the library. Drops the response body, which the library's errors contain.
-fn failure(error: SlackClientError) -> Failure {
+fn failure(error: SlackClientError) -> SlackFailure {
     match error {
         SlackClientError::ApiError(error) => match error.code.as_str() {
-            "ratelimited" | "rate_limited" | "message_limit_exceeded" => Failure::Limited(LIMITED),
+            "ratelimited" | "rate_limited" | "message_limit_exceeded" => SlackFailure::Limited(LIMITED),
             // Slack documents that part of the call may have succeeded.
             "fatal_error" | "internal_error" | "service_unavailable" | "request_timeout" => {
-                Failure::Unclear(format!("Slack says {}", error.code))
+                SlackFailure::Unclear(format!("Slack says {}", error.code))
             }
             _ => {
                 let body: Option<serde_json::Value> =
                     error.http_response_body.as_deref().and_then(|body| serde_json::from_str(body).ok());
                 let needed = body.and_then(|body| body["needed"].as_str().map(String::from));
-                Failure::Refused { code: error.code, needed }
+                SlackFailure::Refused { code: error.code, needed }
             }
         },
-        SlackClientError::RateLimitError(error) => Failure::Limited(error.retry_after.unwrap_or(LIMITED)),
+        SlackClientError::RateLimitError(error) => {
+            SlackFailure::Limited(error.retry_after.unwrap_or(LIMITED))
+        }
         SlackClientError::HttpError(error) if error.status_code.is_client_error() => {
             let body: Option<serde_json::Value> =
                 error.http_response_body.as_deref().and_then(|body| serde_json::from_str(body).ok());
             let code = body.and_then(|body| body["error"].as_str().map(String::from));
             let code = code.unwrap_or_else(|| format!("http_{}", error.status_code.as_u16()));
-            Failure::Refused { code, needed: None }
+            SlackFailure::Refused { code, needed: None }
         }
         SlackClientError::HttpError(error) => {
-            Failure::Unclear(format!("Slack answers with HTTP {}", error.status_code))
+            SlackFailure::Unclear(format!("Slack answers with HTTP {}", error.status_code))
         }
         SlackClientError::ProtocolError(error) => {
-            Failure::Unclear(format!("Slack's answer cannot be read: {}", error.json_error))
+            SlackFailure::Unclear(format!("Slack's answer cannot be read: {}", error.json_error))
         }
         SlackClientError::HttpProtocolError(error) => {
             let why = error.cause.map_or_else(String::new, |cause| format!(": {}", chain(&*cause)));
-            Failure::Unclear(format!("no connection to Slack{why}"))
+            SlackFailure::Unclear(format!("no connection to Slack{why}"))
         }
-        _ => Failure::Unclear("no connection to Slack".into()),
+        _ => SlackFailure::Unclear("no connection to Slack".into()),
     }
 }

@@ -2,7 +2,7 @@
 //! channels.
 
 use crate::config::slack::{SlackConfig, SlackEvents};
-use crate::interfaces::check::Checked;
+use crate::interfaces::check::CheckLine;
 use actions::cluster::chain;
 use reqwest::{Client, Url};
 use secrecy::{ExposeSecret, SecretString};
@@ -29,13 +29,13 @@ const WANTED: [(&str, &str); 8] = [
 ];
 const WITHIN: Duration = Duration::from_secs(10);
 
-pub async fn check(config: &crate::config::Config) -> Vec<Checked> {
+pub async fn check(config: &crate::config::Config) -> Vec<CheckLine> {
     let Some(slack) = &config.slack else { return Vec::new() };
     let mut report = Vec::new();
     let client = match Client::builder().timeout(WITHIN).redirect(reqwest::redirect::Policy::none()).build() {
         Ok(client) => client,
         Err(error) => {
-            return vec![Checked::bad("slack", error.to_string(), "check this machine's certificates")];
+            return vec![CheckLine::bad("slack", error.to_string(), "check this machine's certificates")];
         }
     };
     let scopes = bot_token(&client, slack, &mut report).await;
@@ -59,13 +59,13 @@ pub async fn check(config: &crate::config::Config) -> Vec<Checked> {
 async fn bot_token(
     client: &Client,
     slack: &SlackConfig,
-    report: &mut Vec<Checked>,
+    report: &mut Vec<CheckLine>,
 ) -> Option<BTreeSet<String>> {
     match call(client, slack, "auth.test", &slack.bot_token, &[]).await {
         Ok((body, scopes)) if body["ok"] == true => {
             let (team, user) = (&body["team"], &body["user"]);
             let text = |value: &Value| value.as_str().unwrap_or("?").to_string();
-            report.push(Checked::good(
+            report.push(CheckLine::good(
                 "slack",
                 format!(
                     "the bot token belongs to {} in {} ({})",
@@ -79,20 +79,24 @@ async fn bot_token(
         Ok((body, _)) => {
             let fix =
                 "open the app at https://api.slack.com/apps, Install App, and copy the Bot User OAuth Token";
-            report.push(Checked::bad("slack", format!("Slack rejects the bot token ({})", code(&body)), fix));
+            report.push(CheckLine::bad(
+                "slack",
+                format!("Slack rejects the bot token ({})", code(&body)),
+                fix,
+            ));
             None
         }
         Err(why) => {
             let fix = format!("can this machine reach {}?", slack.api_url);
-            report.push(Checked::bad("slack", format!("Slack does not answer: {why}"), &fix));
+            report.push(CheckLine::bad("slack", format!("Slack does not answer: {why}"), &fix));
             None
         }
     }
 }
 
-fn missing_scopes(scopes: &BTreeSet<String>, report: &mut Vec<Checked>) {
+fn missing_scopes(scopes: &BTreeSet<String>, report: &mut Vec<CheckLine>) {
     if scopes.is_empty() {
-        report.push(Checked::warning(
+        report.push(CheckLine::warning(
             "slack",
             "Slack does not list the scopes of the app".into(),
             "compare them with deploy/slack/manifest.yaml",
@@ -106,27 +110,27 @@ fn missing_scopes(scopes: &BTreeSet<String>, report: &mut Vec<Checked>) {
     let fix = "add them under OAuth & Permissions, Bot Token Scopes, and install the app again";
     let (needed, wanted) = (missing(&NEEDED), missing(&WANTED));
     if !needed.is_empty() {
-        report.push(Checked::bad(
+        report.push(CheckLine::bad(
             "slack",
             format!("required scopes are missing: {}", needed.join(", ")),
             fix,
         ));
     }
     if !wanted.is_empty() {
-        report.push(Checked::warning(
+        report.push(CheckLine::warning(
             "slack",
             format!("optional scopes are missing: {}", wanted.join(", ")),
             fix,
         ));
     }
     if needed.is_empty() && wanted.is_empty() {
-        report.push(Checked::good("slack", "the app has all scopes".into()));
+        report.push(CheckLine::good("slack", "the app has all scopes".into()));
     }
 }
 
-async fn app_token(client: &Client, slack: &SlackConfig, token: &SecretString, report: &mut Vec<Checked>) {
+async fn app_token(client: &Client, slack: &SlackConfig, token: &SecretString, report: &mut Vec<CheckLine>) {
     report.push(match call(client, slack, "apps.connections.open", token, &[]).await {
-        Ok((body, _)) if body["ok"] == true => Checked::good("slack", "Socket Mode works".into()),
+        Ok((body, _)) if body["ok"] == true => CheckLine::good("slack", "Socket Mode works".into()),
         Ok((body, _)) => {
             let fix = match code(&body) {
                 "missing_scope" => {
@@ -142,22 +146,23 @@ async fn app_token(client: &Client, slack: &SlackConfig, token: &SecretString, r
                 }
                 _ => "turn Socket Mode on, under Settings, Socket Mode",
             };
-            Checked::bad("slack", format!("Socket Mode does not work ({})", code(&body)), fix)
+            CheckLine::bad("slack", format!("Socket Mode does not work ({})", code(&body)), fix)
         }
-        Err(why) => Checked::bad("slack", format!("cannot test Socket Mode: {why}"), "check the network"),
+        Err(why) => CheckLine::bad("slack", format!("cannot test Socket Mode: {why}"), "check the network"),
     });
 }
 
 /// Checks the URL that Slack has to call. Slack calls only public addresses with TLS.
-fn address(config: &crate::config::Config) -> Checked {
+fn address(config: &crate::config::Config) -> CheckLine {
     let events = config.address("/slack/events");
     match events.starts_with("https://") {
-        true => {
-            Checked::good("slack", format!("Slack must call {events}, as in deploy/slack/manifest.http.yaml"))
-        }
-        false => Checked::warning(
+        true => CheckLine::good(
             "slack",
-            format!("Slack would have to call {events}"),
+            format!("Slack must call {events}, as in deploy/slack/manifest.http.yaml"),
+        ),
+        false => CheckLine::warning(
+            "slack",
+            format!("Slack cannot reach {events}"),
             "set [server] public_url to the https:// address of this Petrel",
         ),
     }
@@ -169,7 +174,7 @@ async fn channel(
     place: &str,
     channel: &str,
     scopes: &BTreeSet<String>,
-) -> Checked {
+) -> CheckLine {
     let what = format!("room {place}");
     let invite = "type `/invite @petrel` there";
     match call(client, slack, "conversations.info", &slack.bot_token, &[("channel", channel)]).await {
@@ -178,32 +183,32 @@ async fn channel(
             let name = info["name"].as_str().unwrap_or(channel);
             let is_public = info["is_private"] != true && info["is_channel"] == true;
             if info["is_archived"] == true {
-                Checked::bad(
+                CheckLine::bad(
                     &what,
                     format!("#{name} is archived"),
                     "unarchive it, or remove the room from petrel.toml",
                 )
             } else if info["is_member"] == true || info["is_im"] == true {
-                Checked::good(&what, format!("Petrel is in #{name}"))
+                CheckLine::good(&what, format!("Petrel is in #{name}"))
             } else if is_public && scopes.contains("chat:write.public") {
-                Checked::warning(
+                CheckLine::warning(
                     &what,
                     format!("Petrel is not in #{name}; it can post there, but receives no mentions"),
                     invite,
                 )
             } else {
-                Checked::bad(&what, format!("Petrel is not in #{name}"), invite)
+                CheckLine::bad(&what, format!("Petrel is not in #{name}"), invite)
             }
         }
         Ok((body, _)) => match code(&body) {
-            "missing_scope" => Checked::warning(
+            "missing_scope" => CheckLine::warning(
                 &what,
                 "the app may not read the channel".into(),
                 "add the scopes channels:read and groups:read, and install the app again",
             ),
-            code => Checked::bad(&what, format!("Slack does not find it ({code})"), invite),
+            code => CheckLine::bad(&what, format!("Slack cannot find the channel ({code})"), invite),
         },
-        Err(why) => Checked::bad(&what, format!("Slack does not answer: {why}"), "check the network"),
+        Err(why) => CheckLine::bad(&what, format!("Slack does not answer: {why}"), "check the network"),
     }
 }
 
@@ -216,8 +221,9 @@ async fn call(
     token: &SecretString,
     form: &[(&str, &str)],
 ) -> Result<(Value, BTreeSet<String>), String> {
-    let url: Url =
-        format!("{}/{method}", slack.api_url).parse().map_err(|_| "api_url is not an address".to_string())?;
+    let url: Url = format!("{}/{method}", slack.api_url)
+        .parse()
+        .map_err(|_| "api_url is not a valid URL".to_string())?;
     let answer = client.post(url).bearer_auth(token.expose_secret()).form(form).send().await;
     let answer = answer.map_err(|error| chain(&error.without_url()))?;
     let status = answer.status();
@@ -225,7 +231,7 @@ async fn call(
         answer.headers().get("x-oauth-scopes").and_then(|value| value.to_str().ok()).unwrap_or_default();
     let scopes =
         scopes.split(',').map(|scope| scope.trim().to_string()).filter(|scope| !scope.is_empty()).collect();
-    let body = answer.json().await.map_err(|_| format!("it answers HTTP {status} without JSON"))?;
+    let body = answer.json().await.map_err(|_| format!("HTTP {status} without a JSON body"))?;
     Ok((body, scopes))
 }
 

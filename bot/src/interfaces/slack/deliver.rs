@@ -8,8 +8,8 @@
 
 use super::api::{Api, Posted};
 use super::draw::{self, Message};
-use super::failure::Failure;
-use super::rate_limit::{Method, RateLimit};
+use super::failure::SlackFailure;
+use super::rate_limit::{ApiMethod, RateLimit};
 use super::reply::ReplyTarget;
 use crate::cards::Card;
 use crate::interfaces::attempts::Attempts;
@@ -48,7 +48,7 @@ enum Via<'a> {
 /// Why a message was not posted or edited.
 enum Stopped {
     /// Slack refused the call, and nothing happened. The caller may try another method.
-    Refused(Failure),
+    Refused(SlackFailure),
     Undelivered(Undelivered),
 }
 
@@ -205,12 +205,12 @@ impl Slack {
             }
         } else if channel != user {
             // A place made by `Place::direct` names the person instead of a channel.
-            self.acquire(Method::Ephemeral, channel, delivery)?;
+            self.acquire(ApiMethod::Ephemeral, channel, delivery)?;
             match self.send_message(delivery, message, Via::Ephemeral { channel, user }).await {
                 Ok(_) => return Ok(NOT_EDITABLE.into()),
                 Err(failure) if failure.is_out_of_reach() => {}
                 Err(failure) => {
-                    return Err(self.failed(Method::Ephemeral, channel, &failure, "answer the person"));
+                    return Err(self.failed(ApiMethod::Ephemeral, channel, &failure, "answer the person"));
                 }
             }
         }
@@ -223,9 +223,9 @@ impl Slack {
         user: &str,
         message: &Message,
     ) -> Result<Posted, Undelivered> {
-        self.acquire(Method::Open, "", delivery)?;
+        self.acquire(ApiMethod::Open, "", delivery)?;
         let channel = self.api.direct(user).await.map_err(|failure| {
-            self.failed(Method::Open, "", &failure, "open a conversation with the person")
+            self.failed(ApiMethod::Open, "", &failure, "open a conversation with the person")
         })?;
         let posted = self.post(delivery, &channel, message).await;
         posted.map_err(|stopped| self.give_up(stopped, "write to the person"))
@@ -246,31 +246,33 @@ impl Slack {
                 }
             }
         }
-        self.acquire(Method::Post, channel, delivery)
+        self.acquire(ApiMethod::Post, channel, delivery)
             .inspect_err(|_| self.attempts.left_nothing(delivery))?;
         self.attempts.begin(delivery);
         let failure = match self.send_message(delivery, message, Via::Post { channel }).await {
             Ok(posted) => return Ok(posted),
             Err(failure) => failure,
         };
-        if let Failure::Unclear(_) = failure {
-            let undelivered = self.failed(Method::Post, channel, &failure, "post the card");
+        if let SlackFailure::Unclear(_) = failure {
+            let undelivered = self.failed(ApiMethod::Post, channel, &failure, "post the card");
             return Err(Undelivered { after: Some(UNCLEAR), ..undelivered }.into());
         }
         self.attempts.left_nothing(delivery);
         Err(match failure {
-            Failure::Limited(_) => self.failed(Method::Post, channel, &failure, "post the card").into(),
+            SlackFailure::Limited(_) => {
+                self.failed(ApiMethod::Post, channel, &failure, "post the card").into()
+            }
             failure => Stopped::Refused(failure),
         })
     }
 
     async fn update(&self, delivery: &Delivery, at: &Posted, message: &Message) -> Result<(), Stopped> {
-        self.acquire(Method::Update, &at.channel, delivery)?;
+        self.acquire(ApiMethod::Update, &at.channel, delivery)?;
         match self.send_message(delivery, message, Via::Update(at)).await {
             Ok(_) => Ok(()),
             // Repeating an edit is harmless, so retry even if this one may have worked.
-            Err(failure @ (Failure::Unclear(_) | Failure::Limited(_))) => {
-                Err(self.failed(Method::Update, &at.channel, &failure, "edit the card").into())
+            Err(failure @ (SlackFailure::Unclear(_) | SlackFailure::Limited(_))) => {
+                Err(self.failed(ApiMethod::Update, &at.channel, &failure, "edit the card").into())
             }
             Err(failure) => Err(Stopped::Refused(failure)),
         }
@@ -283,7 +285,7 @@ impl Slack {
         delivery: &Delivery,
         message: &Message,
         via: Via<'_>,
-    ) -> Result<Posted, Failure> {
+    ) -> Result<Posted, SlackFailure> {
         let not_editable = |()| Posted { channel: String::new(), ts: NOT_EDITABLE.into() };
         let mut message = Cow::Borrowed(message);
         loop {
@@ -315,30 +317,30 @@ impl Slack {
 
     /// Searches the channel for the message of an earlier attempt.
     async fn find(&self, delivery: &Delivery, channel: &str) -> Result<Option<Posted>, Undelivered> {
-        self.acquire(Method::History, "", delivery)?;
+        self.acquire(ApiMethod::History, "", delivery)?;
         // A card's id contains its creation time (UUIDv7). No message of the card is older.
         let made = delivery.card.0.get_timestamp().map_or(0, |at| at.to_unix().0);
         let since = made.saturating_sub(CLOCK_SKEW);
         match self.api.find(channel, &delivery.card.to_string(), since).await {
             Ok(found) => Ok(found),
-            Err(failure @ Failure::Refused { .. }) if !failure.is_about_token() => {
+            Err(failure @ SlackFailure::Refused { .. }) if !failure.is_about_token() => {
                 tracing::warn!(card.id = %delivery.card, place = %delivery.place, "{}",
                     failure.explain("cannot search for an earlier message, so the card may appear twice"));
                 Ok(None)
             }
-            Err(failure) => Err(self.failed(Method::History, "", &failure, "search for the card")),
+            Err(failure) => Err(self.failed(ApiMethod::History, "", &failure, "search for the card")),
         }
     }
 
-    fn acquire(&self, method: Method, channel: &str, delivery: &Delivery) -> Result<(), Undelivered> {
+    fn acquire(&self, method: ApiMethod, channel: &str, delivery: &Delivery) -> Result<(), Undelivered> {
         let mut limit = self.rate_limit.lock().unwrap_or_else(PoisonError::into_inner);
         let caller = delivery.card.0.as_u128();
         limit.acquire(method, channel, caller, Instant::now()).map_err(Undelivered::paced)
     }
 
     /// Converts a failure like [`Slack::undelivered`], and applies Slack's `Retry-After`.
-    fn failed(&self, method: Method, channel: &str, failure: &Failure, what: &str) -> Undelivered {
-        if let Failure::Limited(wait) = failure {
+    fn failed(&self, method: ApiMethod, channel: &str, failure: &SlackFailure, what: &str) -> Undelivered {
+        if let SlackFailure::Limited(wait) = failure {
             let mut limit = self.rate_limit.lock().unwrap_or_else(PoisonError::into_inner);
             limit.limited(method, channel, *wait, Instant::now());
         }
@@ -352,7 +354,7 @@ impl Slack {
         }
     }
 
-    fn undelivered(&self, failure: &Failure, what: &str) -> Undelivered {
+    fn undelivered(&self, failure: &SlackFailure, what: &str) -> Undelivered {
         let why = failure.explain(&format!("cannot {what}"));
         if failure.is_about_token() {
             let mut limit = self.rate_limit.lock().unwrap_or_else(PoisonError::into_inner);
@@ -360,12 +362,12 @@ impl Slack {
             return Undelivered { after: Some(TOKEN_REJECTED), ..Undelivered::later(why) };
         }
         match failure {
-            Failure::Limited(wait) => Undelivered { after: Some(*wait), ..Undelivered::later(why) },
-            Failure::Unclear(_) => Undelivered::later(why),
+            SlackFailure::Limited(wait) => Undelivered { after: Some(*wait), ..Undelivered::later(why) },
+            SlackFailure::Unclear(_) => Undelivered::later(why),
             // Slack has not processed the picture yet. See `send_message`.
-            Failure::Refused { .. } if failure.is_about_blocks() => Undelivered::later(why),
-            Failure::Refused { .. } if failure.is_closed() => Undelivered::closed(why),
-            Failure::Refused { .. } => Undelivered::blocked(why),
+            SlackFailure::Refused { .. } if failure.is_about_blocks() => Undelivered::later(why),
+            SlackFailure::Refused { .. } if failure.is_closed() => Undelivered::closed(why),
+            SlackFailure::Refused { .. } => Undelivered::blocked(why),
         }
     }
 }

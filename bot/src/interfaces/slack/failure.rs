@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum SlackFailure {
     /// Slack's rate limit was reached. Petrel may call again after this time.
     Limited(Duration),
     /// Slack refused the call, and nothing happened.
@@ -17,11 +17,11 @@ pub enum Failure {
     Unclear(String),
 }
 
-impl Failure {
+impl SlackFailure {
     /// Returns Slack's error code, or an empty text if there is none.
     pub fn code(&self) -> &str {
         match self {
-            Failure::Refused { code, .. } => code,
+            SlackFailure::Refused { code, .. } => code,
             _ => "",
         }
     }
@@ -69,11 +69,11 @@ impl Failure {
     /// it.
     pub fn explain(&self, what: &str) -> String {
         let code = match self {
-            Failure::Limited(wait) => {
+            SlackFailure::Limited(wait) => {
                 return format!("{what}: Slack asks to wait for {} s", wait.as_secs());
             }
-            Failure::Unclear(why) => return format!("{what}: {why}"),
-            Failure::Refused { code, .. } => code.as_str(),
+            SlackFailure::Unclear(why) => return format!("{what}: {why}"),
+            SlackFailure::Refused { code, .. } => code.as_str(),
         };
         let fix = match code {
             "not_in_channel" | "channel_not_found" | "user_not_in_channel" => {
@@ -88,7 +88,7 @@ impl Failure {
             }
             "missing_scope" | "no_permission" | "not_allowed_token_type" => {
                 let needed = match self {
-                    Failure::Refused { needed: Some(needed), .. } => format!(" ({needed})"),
+                    SlackFailure::Refused { needed: Some(needed), .. } => format!(" ({needed})"),
                     _ => String::new(),
                 };
                 format!(

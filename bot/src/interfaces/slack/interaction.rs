@@ -1,6 +1,6 @@
 //! Parses clicks on Petrel's buttons, and submitted forms with a reason or a cluster's name.
 
-use super::received::{Form, Memo, Received, Unreadable, arrival, place};
+use super::received::{ConfirmationForm, InvalidPayload, Memo, Received, arrival, place};
 use super::text;
 use crate::interfaces::button::ButtonAction;
 use serde::Deserialize;
@@ -26,12 +26,12 @@ struct User {
 }
 
 /// Parses the `payload` of an interaction, which is a click or a submitted form.
-pub fn interaction(payload: Value) -> Result<Received, Unreadable> {
+pub fn interaction(payload: Value) -> Result<Received, InvalidPayload> {
     match payload.get("type").and_then(Value::as_str) {
-        Some("block_actions") => click(serde_json::from_value(payload).map_err(Unreadable::new)?),
-        Some("view_submission") => submission(serde_json::from_value(payload).map_err(Unreadable::new)?),
+        Some("block_actions") => click(serde_json::from_value(payload).map_err(InvalidPayload::new)?),
+        Some("view_submission") => submission(serde_json::from_value(payload).map_err(InvalidPayload::new)?),
         Some(_) => Ok(Received::Ignored("an interaction that Petrel does not offer")),
-        None => Err(Unreadable::new("an interaction without a type")),
+        None => Err(InvalidPayload::new("an interaction without a type")),
     }
 }
 
@@ -60,7 +60,7 @@ struct Pressed {
     value: Option<String>,
 }
 
-fn click(click: Click) -> Result<Received, Unreadable> {
+fn click(click: Click) -> Result<Received, InvalidPayload> {
     let Some(pressed) = click.actions.iter().find(|pressed| pressed.action_id.starts_with(ACTION)) else {
         return Ok(Received::Ignored("a click on another app's button"));
     };
@@ -71,14 +71,20 @@ fn click(click: Click) -> Result<Received, Unreadable> {
     };
     let team = team(click.team, &click.user)?;
     let channel = click.container.and_then(|container| container.channel_id);
-    let channel = channel.or(click.channel.map(|channel| channel.id)).ok_or(Unreadable::new("no channel"))?;
+    let channel =
+        channel.or(click.channel.map(|channel| channel.id)).ok_or(InvalidPayload::new("no channel"))?;
     let place = place(&team, &channel)?;
     if action.wants_reason() || action.wants_typed() {
         let text_shown =
             click.message.as_ref().and_then(|message| message["text"].as_str()).unwrap_or_default();
         let headline = text::unescaped(text_shown.lines().next().unwrap_or_default());
         let memo = Memo { clicked: clicked.to_string(), place, url: click.response_url };
-        return Ok(Received::OpenForm(Box::new(Form { trigger: click.trigger_id, action, memo, headline })));
+        return Ok(Received::OpenForm(Box::new(ConfirmationForm {
+            trigger: click.trigger_id,
+            action,
+            memo,
+            headline,
+        })));
     }
     let user_team = click.user.team_id.unwrap_or(team);
     let key = format!("slack:click:{}", click.trigger_id);
@@ -116,12 +122,12 @@ struct InputValue {
     value: Option<String>,
 }
 
-fn submission(sent: Submission) -> Result<Received, Unreadable> {
+fn submission(sent: Submission) -> Result<Received, InvalidPayload> {
     if sent.view.callback_id != FORM {
         return Ok(Received::Ignored("another app's form"));
     }
-    let memo: Memo = serde_json::from_str(&sent.view.private_metadata).map_err(Unreadable::new)?;
-    let action = ButtonAction::decode(&memo.clicked).map_err(Unreadable::new)?;
+    let memo: Memo = serde_json::from_str(&sent.view.private_metadata).map_err(InvalidPayload::new)?;
+    let action = ButtonAction::decode(&memo.clicked).map_err(InvalidPayload::new)?;
     let mut values = sent.view.state.map(|state| state.values).unwrap_or_default();
     let typed =
         values.remove(INPUT.0).and_then(|mut block| block.remove(INPUT.1)).and_then(|typed| typed.value);
@@ -137,8 +143,8 @@ fn submission(sent: Submission) -> Result<Received, Unreadable> {
 
 /// Returns the workspace of the app. If the app is installed for a whole organisation, Slack names
 /// no workspace, so this returns the user's workspace.
-fn team(team: Option<Id>, user: &User) -> Result<String, Unreadable> {
-    team.map(|team| team.id).or(user.team_id.clone()).ok_or(Unreadable::new("no team"))
+fn team(team: Option<Id>, user: &User) -> Result<String, InvalidPayload> {
+    team.map(|team| team.id).or(user.team_id.clone()).ok_or(InvalidPayload::new("no team"))
 }
 
 #[cfg(test)]
@@ -148,7 +154,7 @@ mod tests {
     use ledger::{Arrival, ChatEvent, Digest, RequestId};
     use serde_json::json;
 
-    fn arrival(received: Result<Received, Unreadable>) -> Arrival {
+    fn arrival(received: Result<Received, InvalidPayload>) -> Arrival {
         match received {
             Ok(Received::Event(arrival)) => *arrival,
             other => panic!("no event: {other:?}"),
@@ -200,7 +206,7 @@ mod tests {
         let Ok(Received::Rejected { url: Some(_), why }) = interaction(click.clone()) else {
             panic!("not rejected")
         };
-        assert!(why.contains("from another version of Petrel or damaged"), "{why}");
+        assert!(why.contains("this button is outdated or damaged"), "{why}");
         click["actions"][0]["action_id"] = json!("somebody.else");
         assert!(matches!(interaction(click), Ok(Received::Ignored(_))));
     }

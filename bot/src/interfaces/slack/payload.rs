@@ -3,7 +3,7 @@
 //! The types here contain only the fields that Petrel needs. slack-morphism has types for whole
 //! payloads, but with them, a single field in an unexpected format would lose the event.
 
-use super::received::{Received, Unreadable, arrival, place};
+use super::received::{InvalidPayload, Received, arrival, place};
 use super::text;
 use crate::commands::files;
 use ledger::ChatEvent;
@@ -46,28 +46,28 @@ struct MessageEvent {
     source_team: Option<String>,
     team: Option<String>,
     #[serde(default)]
-    files: Vec<File>,
+    files: Vec<SharedFile>,
 }
 
 #[derive(Deserialize)]
-struct File {
+struct SharedFile {
     url_private_download: Option<String>,
 }
 
 /// Parses an event. Mentions of the app and direct messages to it become command lines.
-pub fn event(payload: Value) -> Result<Received, Unreadable> {
-    let outer: Outer = serde_json::from_value(payload).map_err(Unreadable::new)?;
+pub fn event(payload: Value) -> Result<Received, InvalidPayload> {
+    let outer: Outer = serde_json::from_value(payload).map_err(InvalidPayload::new)?;
     match outer.kind.as_str() {
         "url_verification" => {
-            return outer.challenge.map(Received::Challenge).ok_or(Unreadable::new("no challenge"));
+            return outer.challenge.map(Received::Challenge).ok_or(InvalidPayload::new("no challenge"));
         }
         "event_callback" => {}
         // Ignore other callbacks, such as `app_rate_limited`.
         _ => return Ok(Received::Ignored("not an event")),
     }
-    let event_id = outer.event_id.ok_or(Unreadable::new("no event_id"))?;
-    let message: MessageEvent =
-        serde_json::from_value(outer.event.ok_or(Unreadable::new("no event"))?).map_err(Unreadable::new)?;
+    let event_id = outer.event_id.ok_or(InvalidPayload::new("no event_id"))?;
+    let message: MessageEvent = serde_json::from_value(outer.event.ok_or(InvalidPayload::new("no event"))?)
+        .map_err(InvalidPayload::new)?;
     let is_said = message.subtype.as_deref().is_none_or(|subtype| subtype == "file_share");
     if !is_said || message.edited.is_some() {
         return Ok(Received::Ignored("an edit or a system message"));
@@ -85,11 +85,11 @@ pub fn event(payload: Value) -> Result<Received, Unreadable> {
     }
     let bot = outer.authorizations.iter().find(|authorization| authorization.is_bot);
     let app = bot.and_then(|bot| bot.user_id.as_deref());
-    let user = message.user.ok_or(Unreadable::new("no user"))?;
+    let user = message.user.ok_or(InvalidPayload::new("no user"))?;
     if app == Some(user.as_str()) {
         return Ok(Received::Ignored("Petrel's own message"));
     }
-    let home = outer.context_team_id.or(outer.team_id).ok_or(Unreadable::new("no team_id"))?;
+    let home = outer.context_team_id.or(outer.team_id).ok_or(InvalidPayload::new("no team_id"))?;
     // In a channel that workspaces share, identify people by their own workspace.
     let team = message.user_team.or(message.source_team).or(message.team).unwrap_or_else(|| home.clone());
     let written = message.text.unwrap_or_default();
@@ -108,7 +108,7 @@ pub fn event(payload: Value) -> Result<Received, Unreadable> {
 
 /// The fields of a slash command. Slack sends them as a form over HTTP, and as JSON over a socket.
 #[derive(Debug, Deserialize)]
-pub struct Command {
+pub struct SlashCommand {
     command: String,
     #[serde(default)]
     text: String,
@@ -121,11 +121,11 @@ pub struct Command {
 }
 
 /// Parses a slash command. `/petrel` without a text becomes an empty command line.
-pub fn command(command: Command) -> Result<Received, Unreadable> {
+pub fn command(command: SlashCommand) -> Result<Received, InvalidPayload> {
     if !command.command.starts_with('/') {
-        return Err(Unreadable::new("a command without a slash"));
+        return Err(InvalidPayload::new("a command without a slash"));
     }
-    let team = command.team_id.or(command.enterprise_id).ok_or(Unreadable::new("no team_id"))?;
+    let team = command.team_id.or(command.enterprise_id).ok_or(InvalidPayload::new("no team_id"))?;
     arrival(
         format!("slack:command:{}", command.trigger_id),
         (&team, &command.user_id),
@@ -146,7 +146,7 @@ mod tests {
                 "authorizations": [{ "team_id": "T1", "user_id": "U0", "is_bot": true }], "event": event })
     }
 
-    fn arrival(received: Result<Received, Unreadable>) -> Arrival {
+    fn arrival(received: Result<Received, InvalidPayload>) -> Arrival {
         match received {
             Ok(Received::Event(arrival)) => *arrival,
             other => panic!("no event: {other:?}"),

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Method {
+pub enum ApiMethod {
     /// `chat.postMessage`: one call per second and channel.
     Post,
     /// `chat.update`: rate limit tier 3.
@@ -21,29 +21,29 @@ pub enum Method {
     Open,
 }
 
-impl Method {
+impl ApiMethod {
     /// Returns the average time between calls, and the maximum number of calls in a burst.
     fn rate(self) -> (Duration, u32) {
         let per_minute = |calls: u32| (Duration::from_secs(60) / calls, calls);
         match self {
-            Method::Post => (Duration::from_secs(1), 1),
-            Method::Update | Method::History | Method::Open => per_minute(50),
-            Method::Ephemeral => per_minute(100),
+            ApiMethod::Post => (Duration::from_secs(1), 1),
+            ApiMethod::Update | ApiMethod::History | ApiMethod::Open => per_minute(50),
+            ApiMethod::Ephemeral => per_minute(100),
         }
     }
 }
 
-/// A caller that does not return within this time after its turn loses its place in the queue.
+/// How long a caller can be late for its turn before it loses its place in the queue.
 const ABANDONED: Duration = Duration::from_secs(5);
 /// Maximum delay that the queue assigns. A caller with a longer wait must ask again after it.
 const AHEAD: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub struct RateLimit {
-    queues: HashMap<(Method, String), Queue>,
+    queues: HashMap<(ApiMethod, String), Queue>,
     /// The end of each pause that Slack demanded, by method and channel. `None` means all methods,
     /// and an empty channel means all channels.
-    closed: HashMap<(Option<Method>, String), Instant>,
+    closed: HashMap<(Option<ApiMethod>, String), Instant>,
 }
 
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl RateLimit {
     /// gets its own turn.
     pub fn acquire(
         &mut self,
-        method: Method,
+        method: ApiMethod,
         channel: &str,
         caller: u128,
         now: Instant,
@@ -74,7 +74,7 @@ impl RateLimit {
         }
         let (every, burst) = method.rate();
         // Slack limits only new messages per channel, and the other methods per workspace.
-        let channel = if method == Method::Post { channel } else { "" };
+        let channel = if method == ApiMethod::Post { channel } else { "" };
         let queue = self.queues.entry((method, channel.to_string()));
         let queue = queue.or_insert_with(|| Queue { due: now, promise: now, waiting: HashMap::new() });
         let ready = queue.due.checked_sub(every * (burst - 1)).unwrap_or(now).max(now);
@@ -99,10 +99,10 @@ impl RateLimit {
     }
 
     /// Pauses calls after a response with `Retry-After`.
-    pub fn limited(&mut self, method: Method, channel: &str, wait: Duration, now: Instant) {
+    pub fn limited(&mut self, method: ApiMethod, channel: &str, wait: Duration, now: Instant) {
         // Slack limits posts per channel, and seems to do the same for edits and ephemeral
         // messages. It limits other methods per workspace.
-        let by_channel = matches!(method, Method::Post | Method::Update | Method::Ephemeral);
+        let by_channel = matches!(method, ApiMethod::Post | ApiMethod::Update | ApiMethod::Ephemeral);
         let channel = if by_channel { channel } else { "" };
         self.closed.insert((Some(method), channel.to_string()), now + wait);
     }
@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn each_channel_takes_one_message_per_second_in_turn() {
         let (mut limit, start) = (RateLimit::default(), Instant::now());
-        let mut post = |who, channel: &str, at| limit.acquire(Method::Post, channel, who, start + ms(at));
+        let mut post = |who, channel: &str, at| limit.acquire(ApiMethod::Post, channel, who, start + ms(at));
         assert_eq!(post(1, "C1", 0), Ok(()));
         assert_eq!(post(2, "C1", 0), Err(ms(1000)));
         assert_eq!(post(3, "C1", 100), Err(ms(1900)));
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn edits_can_come_in_a_burst_and_then_at_the_rate_of_their_tier() {
         let (mut limit, start) = (RateLimit::default(), Instant::now());
-        let mut edit = |who, at| limit.acquire(Method::Update, "C1", who, start + ms(at));
+        let mut edit = |who, at| limit.acquire(ApiMethod::Update, "C1", who, start + ms(at));
         assert!((0..50).all(|who| edit(who, 0) == Ok(())));
         assert_eq!(edit(50, 0), Err(ms(1200)));
         assert_eq!(edit(51, 0), Err(ms(2400)));
@@ -157,19 +157,19 @@ mod tests {
     #[test]
     fn a_channel_that_must_wait_delays_no_other() {
         let (mut limit, now) = (RateLimit::default(), Instant::now());
-        limit.limited(Method::Post, "C1", ms(5000), now);
-        assert_eq!(limit.acquire(Method::Post, "C1", 1, now), Err(ms(5000)));
-        assert_eq!(limit.acquire(Method::Post, "C2", 1, now), Ok(()));
-        assert_eq!(limit.acquire(Method::Update, "C1", 1, now), Ok(()), "another method");
-        assert_eq!(limit.acquire(Method::Post, "C1", 1, now + ms(5000)), Ok(()));
-        limit.limited(Method::History, "C1", ms(5000), now);
+        limit.limited(ApiMethod::Post, "C1", ms(5000), now);
+        assert_eq!(limit.acquire(ApiMethod::Post, "C1", 1, now), Err(ms(5000)));
+        assert_eq!(limit.acquire(ApiMethod::Post, "C2", 1, now), Ok(()));
+        assert_eq!(limit.acquire(ApiMethod::Update, "C1", 1, now), Ok(()), "another method");
+        assert_eq!(limit.acquire(ApiMethod::Post, "C1", 1, now + ms(5000)), Ok(()));
+        limit.limited(ApiMethod::History, "C1", ms(5000), now);
         assert_eq!(
-            limit.acquire(Method::History, "C2", 1, now),
+            limit.acquire(ApiMethod::History, "C2", 1, now),
             Err(ms(5000)),
             "one limit for the workspace"
         );
         limit.close(ms(9000), now);
-        assert_eq!(limit.acquire(Method::Update, "C3", 1, now), Err(ms(9000)));
+        assert_eq!(limit.acquire(ApiMethod::Update, "C3", 1, now), Err(ms(9000)));
     }
 
     proptest! {
@@ -179,7 +179,7 @@ mod tests {
             let (mut at, mut last) = (0, None::<u64>);
             for (who, later) in calls {
                 at += later;
-                if limit.acquire(Method::Post, "C1", who, start + ms(at)).is_ok() {
+                if limit.acquire(ApiMethod::Post, "C1", who, start + ms(at)).is_ok() {
                     prop_assert!(last.is_none_or(|last| at - last >= 1000), "{last:?} and {at}");
                     last = Some(at);
                 }

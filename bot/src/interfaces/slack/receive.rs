@@ -5,8 +5,8 @@
 use super::api::Api;
 use super::draw;
 use super::interaction::{INPUT, interaction};
-use super::payload::{self, Command};
-use super::received::{Form, Received};
+use super::payload::{self, SlashCommand};
+use super::received::{ConfirmationForm, Received};
 use super::reply::ReplyTarget;
 use crate::{app::App, interfaces::button::ButtonAction, workers::inbox};
 use jiff::Timestamp;
@@ -33,7 +33,7 @@ const UNSURE: &str = "Petrel's database is slow, and your command may or may not
 pub enum Incoming {
     /// The body of an Events API request.
     Event(Value),
-    Command(Box<Command>),
+    Command(Box<SlashCommand>),
     Interaction(Value),
 }
 
@@ -166,7 +166,7 @@ impl Receiver {
 
     /// Opens a form, and stops waiting for Slack after [`FORM_WITHIN`]. Stores nothing, because a
     /// click counts only when the person submits the form.
-    async fn open_form(&self, form: Form) {
+    async fn open_form(&self, form: ConfirmationForm) {
         let opened = tokio::spawn(open_form(self.api.clone(), form));
         let _ = tokio::time::timeout(FORM_WITHIN, opened).await;
     }
@@ -182,7 +182,7 @@ fn keep_form_open(why: &str) -> Acknowledgement {
     Acknowledgement::Body(json!({ "response_action": "errors", "errors": { INPUT.0: why } }))
 }
 
-async fn open_form(api: Arc<Api>, form: Form) {
+async fn open_form(api: Arc<Api>, form: ConfirmationForm) {
     let Err(failure) = api.open_form(&form.trigger, &draw::form(&form)).await else { return };
     // Slack sent the click twice, and the form is already open.
     if failure.code() == "exchanged_trigger_id" {

@@ -10,7 +10,7 @@ pub enum Received {
     /// The receiver stores this event and handles it.
     Event(Box<Arrival>),
     /// The receiver opens this form. The click counts when the person submits the form.
-    OpenForm(Box<Form>),
+    OpenForm(Box<ConfirmationForm>),
     /// Slack verifies the URL of the app. The receiver responds with this text.
     Challenge(String),
     /// The click is invalid. The receiver tells the person the reason at the `response_url`.
@@ -22,17 +22,17 @@ pub enum Received {
 /// The payload does not have the documented format.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot read a payload from Slack: {0}")]
-pub struct Unreadable(String);
+pub struct InvalidPayload(String);
 
-impl Unreadable {
-    pub fn new(why: impl ToString) -> Unreadable {
-        Unreadable(why.to_string())
+impl InvalidPayload {
+    pub fn new(why: impl ToString) -> InvalidPayload {
+        InvalidPayload(why.to_string())
     }
 }
 
 /// A form that asks for a reason or a cluster's name before a click counts.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Form {
+pub struct ConfirmationForm {
     /// The `trigger_id`, which allows an app to open one form within three seconds.
     pub trigger: String,
     /// The action of the clicked button.
@@ -54,7 +54,7 @@ pub struct Memo {
     pub url: Option<String>,
 }
 
-pub fn place(team: &str, channel: &str) -> Result<Place, Unreadable> {
+pub fn place(team: &str, channel: &str) -> Result<Place, InvalidPayload> {
     Ok(Place(format!("slack:{}:{}", id(team)?, id(channel)?)))
 }
 
@@ -65,17 +65,17 @@ pub fn arrival(
     place: Place,
     event: ChatEvent,
     url: Option<String>,
-) -> Result<Received, Unreadable> {
-    let actor: Actor = format!("slack:{}:{}", id(team)?, id(user)?).parse().map_err(Unreadable::new)?;
+) -> Result<Received, InvalidPayload> {
+    let actor: Actor = format!("slack:{}:{}", id(team)?, id(user)?).parse().map_err(InvalidPayload::new)?;
     let reply_to = Some(ReplyTarget { user: user.to_string(), url }.encode());
     if key.len() > 300 || key.contains(|c: char| !c.is_ascii_graphic()) {
-        return Err(Unreadable::new("an invalid id"));
+        return Err(InvalidPayload::new("an invalid id"));
     }
     Ok(Received::Event(Box::new(Arrival { key, actor, place, event, reply_to })))
 }
 
 /// Slack's ids consist of letters and digits.
-fn id(text: &str) -> Result<&str, Unreadable> {
+fn id(text: &str) -> Result<&str, InvalidPayload> {
     let fits = (1..=64).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_alphanumeric());
-    if fits { Ok(text) } else { Err(Unreadable::new("an invalid id")) }
+    if fits { Ok(text) } else { Err(InvalidPayload::new("an invalid id")) }
 }

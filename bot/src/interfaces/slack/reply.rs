@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Petrel uses a `response_url` for this time. Slack accepts answers for 30 minutes; the last
-/// minute is a reserve for clock differences and queues.
+/// How long Petrel uses a `response_url`. Slack accepts answers for 30 minutes; the last minute is
+/// a margin for clock differences and queues.
 const URL_LASTS: Duration = Duration::from_secs(29 * 60);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@
 //! opens the next one.
 
 use super::api::Api;
-use super::failure::Failure;
+use super::failure::SlackFailure;
 use super::receive::{Acknowledgement, Incoming, Receiver};
 use crate::config::slack::is_loopback;
 use futures::{SinkExt, StreamExt};
@@ -25,12 +25,12 @@ use tokio_util::sync::CancellationToken;
 /// Number of open sockets per replica. A second one avoids delays when the first one breaks. Slack
 /// allows ten sockets per app, for all replicas together.
 const SOCKETS: usize = 2;
-/// Petrel replaces a socket that has been silent for this time. Slack sends pings more often.
+/// How long a socket can be silent before Petrel replaces it. Slack sends pings more often.
 const SILENT: Duration = Duration::from_secs(30);
 const PING_EVERY: Duration = Duration::from_secs(10);
 /// Timeout for connecting and receiving Slack's `hello` message.
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
-/// Petrel continues to read a socket for this time after Slack has announced to close it.
+/// How long Petrel still reads a socket after Slack has announced that it will close it.
 const LINGER: Duration = Duration::from_secs(30);
 /// Maximum number of envelopes per socket that Petrel handles concurrently.
 const PARALLEL: usize = 64;
@@ -100,10 +100,10 @@ type Socket = tokio_tungstenite::WebSocketStream<tokio_tungstenite::MaybeTlsStre
 async fn open(api: &Api) -> Result<Socket, NotOpened> {
     let url = api.socket().await.map_err(|failure| {
         let delay = match &failure {
-            Failure::Limited(wait) => Some(*wait),
+            SlackFailure::Limited(wait) => Some(*wait),
             // The token or a scope is wrong. Retry rarely, because a person has to correct it.
-            Failure::Refused { .. } => Some(DELAYS.1),
-            Failure::Unclear(_) => None,
+            SlackFailure::Refused { .. } => Some(DELAYS.1),
+            SlackFailure::Unclear(_) => None,
         };
         NotOpened { why: explain(&failure), delay: delay.map(|delay| delay + jitter(Duration::from_secs(1))) }
     })?;
@@ -275,7 +275,7 @@ fn parse(kind: &str, payload: Value) -> Result<Option<Incoming>, String> {
     })
 }
 
-fn explain(failure: &Failure) -> String {
+fn explain(failure: &SlackFailure) -> String {
     match failure.is_about_token() || failure.code() == "not_allowed_token_type" {
         true => format!(
             "Slack rejects the app-level token ({}); create one with the scope connections:write under Basic Information",

@@ -24,32 +24,32 @@ const BODY_WITHIN: Duration = Duration::from_secs(20);
 const USUAL_BYTES: usize = 1024;
 
 /// Why Petrel refuses a message.
-pub(super) struct Refused {
+pub(super) struct WebhookRefusal {
     /// The reason as a label of the metric `petrel_intake_refused`.
     pub reason: &'static str,
     pub problem: Problem,
 }
 
-impl Refused {
-    pub fn new(reason: &'static str, status: StatusCode, title: &str, detail: &str) -> Box<Refused> {
-        Box::new(Refused { reason, problem: Problem::new(status, title, detail) })
+impl WebhookRefusal {
+    pub fn new(reason: &'static str, status: StatusCode, title: &str, detail: &str) -> Box<WebhookRefusal> {
+        Box::new(WebhookRefusal { reason, problem: Problem::new(status, title, detail) })
     }
 
     /// Returns the same response for a wrong token and for an unknown intake, so that nobody can
     /// find out the names of intakes.
-    pub fn unauthorized() -> Box<Refused> {
+    pub fn unauthorized() -> Box<WebhookRefusal> {
         let detail = "There is no such intake, or the token or signature is wrong. Compare with [[intake]] in petrel.toml.";
-        Refused::new("proof", StatusCode::UNAUTHORIZED, "Not authorized", detail)
+        WebhookRefusal::new("proof", StatusCode::UNAUTHORIZED, "Not authorized", detail)
     }
 
-    pub fn too_large(longest: usize) -> Box<Refused> {
+    pub fn too_large(longest: usize) -> Box<WebhookRefusal> {
         let detail = format!("The limit is {} MiB (max_mib). Send less at once.", longest / 1024 / 1024);
-        Refused::new("size", StatusCode::PAYLOAD_TOO_LARGE, "Message too large", &detail)
+        WebhookRefusal::new("size", StatusCode::PAYLOAD_TOO_LARGE, "Message too large", &detail)
     }
 }
 
-pub(super) fn refuse(app: &App, intake: &str, refused: Refused) -> Response {
-    let Refused { reason, problem } = refused;
+pub(super) fn refuse(app: &App, intake: &str, refused: WebhookRefusal) -> Response {
+    let WebhookRefusal { reason, problem } = refused;
     app.metrics.intake_refused(intake, reason);
     // Hide secrets, because the detail can quote the message.
     tracing::warn!(intake, reason, detail = hide(&problem.detail), "refused a webhook");
@@ -65,13 +65,13 @@ pub(super) async fn accept(
     app: &App,
     intake: &Intake,
     request: Request,
-) -> Result<(HeaderMap, Bytes), Box<Refused>> {
+) -> Result<(HeaderMap, Bytes), Box<WebhookRefusal>> {
     let (parts, body) = request.into_parts();
     let headers = parts.headers;
     // Check a token before reading the body. Checking a signature needs the body.
     if let Proof::Token(token) = &intake.proof {
         if !bearer::has(&headers, token) {
-            return Err(Refused::unauthorized());
+            return Err(WebhookRefusal::unauthorized());
         }
         KnownSender::confirm(&parts.extensions);
     }
@@ -79,40 +79,40 @@ pub(super) async fn accept(
     if let Proof::Hmac(key) = &intake.proof
         && !is_valid(&headers, &body, key)
     {
-        return Err(Refused::unauthorized());
+        return Err(WebhookRefusal::unauthorized());
     }
-    // Count a large message as several, because Petrel stores it completely. OpenTelemetry messages
-    // are an exception.
+    // For the rate limit, count a large message as several, because Petrel stores all of it. An
+    // OpenTelemetry message always counts once.
     let cost = if intake.kind == IntakeKind::Otlp { 1 } else { 1 + body.len() / USUAL_BYTES };
     if !app.rates.admit(&intake.name, cost, intake.per_minute, Instant::now()) {
         let detail =
             format!("This intake accepts {} messages per minute. Send it again later.", intake.per_minute);
-        return Err(Refused::new("rate", StatusCode::TOO_MANY_REQUESTS, "Too many messages", &detail));
+        return Err(WebhookRefusal::new("rate", StatusCode::TOO_MANY_REQUESTS, "Too many messages", &detail));
     }
     Ok((headers, body))
 }
 
-pub(super) fn unreadable(error: ReadError) -> Box<Refused> {
+pub(super) fn unreadable(error: ReadError) -> Box<WebhookRefusal> {
     let status = match error {
         ReadError::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
         ReadError::Json { .. } | ReadError::Shape { .. } => StatusCode::BAD_REQUEST,
     };
-    Refused::new("malformed", status, "Unreadable message", &error.to_string())
+    WebhookRefusal::new("malformed", status, "Unreadable message", &error.to_string())
 }
 
 /// Returns an error that makes the sender retry.
-pub(super) fn again(error: LedgerError) -> Box<Refused> {
+pub(super) fn again(error: LedgerError) -> Box<WebhookRefusal> {
     let problem = Problem { status: StatusCode::SERVICE_UNAVAILABLE.as_u16(), ..Problem::from(error) };
-    Box::new(Refused { reason: "database", problem })
+    Box::new(WebhookRefusal { reason: "database", problem })
 }
 
-async fn read(body: Body, longest: usize) -> Result<Bytes, Box<Refused>> {
+async fn read(body: Body, longest: usize) -> Result<Bytes, Box<WebhookRefusal>> {
     match tokio::time::timeout(BODY_WITHIN, to_bytes(body, longest)).await {
         Ok(Ok(bytes)) => Ok(bytes),
-        Ok(Err(_)) => Err(Refused::too_large(longest)),
+        Ok(Err(_)) => Err(WebhookRefusal::too_large(longest)),
         Err(_) => {
             let detail = "The body did not arrive in time.";
-            Err(Refused::new("slow", StatusCode::REQUEST_TIMEOUT, "Too slow", detail))
+            Err(WebhookRefusal::new("slow", StatusCode::REQUEST_TIMEOUT, "Too slow", detail))
         }
     }
 }

@@ -13,13 +13,15 @@ mod signature;
 use crate::app::App;
 use crate::config::{Intake, IntakeKind, Proof};
 use crate::interfaces::bearer;
-use accept::{Refused, accept, again, refuse, unreadable};
+use accept::{WebhookRefusal, accept, again, refuse, unreadable};
 use axum::extract::{Path, Query, Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
-use heal::intake::{Batch, Context, Kept, ReadError, Reason, Scope, alertmanager, cloud_event, keep};
+use heal::intake::{
+    AllowedClusters, Batch, IntakeContext, Kept, ReadError, RefusalKind, alertmanager, cloud_event, keep,
+};
 use jiff::Timestamp;
 use patrol::report::RuleSet;
 use serde::Deserialize;
@@ -39,7 +41,7 @@ async fn receive(
 ) -> Response {
     let began = Instant::now();
     let known = app.config.intakes.iter().find(|intake| intake.name == name && intake.kind.as_str() == kind);
-    let Some(intake) = known else { return refuse(&app, "unknown", *Refused::unauthorized()) };
+    let Some(intake) = known else { return refuse(&app, "unknown", *WebhookRefusal::unauthorized()) };
     match store(&app, intake, request).await {
         Ok(answer) => {
             app.metrics.intake(began.elapsed());
@@ -68,7 +70,7 @@ async fn rules(
         intake.kind == IntakeKind::Patrol && intake.kind.as_str() == kind && intake.name == name && has_token
     };
     if !app.config.intakes.iter().any(is_asked) {
-        return refuse(&app, "unknown", *Refused::unauthorized());
+        return refuse(&app, "unknown", *WebhookRefusal::unauthorized());
     }
     let rules = app.healer.rules.current();
     if known.version.as_deref() == Some(rules.version()) {
@@ -78,11 +80,11 @@ async fn rules(
 }
 
 /// Checks a message and stores its events. Returns the numbers of new, known and refused events.
-async fn store(app: &App, intake: &Intake, request: Request) -> Result<Value, Box<Refused>> {
+async fn store(app: &App, intake: &Intake, request: Request) -> Result<Value, Box<WebhookRefusal>> {
     let (headers, body) = accept(app, intake, request).await?;
     let now = Timestamp::now();
-    let scope = Scope::Intake { name: &intake.name, clusters: &intake.clusters };
-    let context = Context { scope, received: now };
+    let scope = AllowedClusters::Intake { name: &intake.name, clusters: &intake.clusters };
+    let context = IntakeContext { scope, received: now };
     let batch = match intake.kind {
         IntakeKind::Patrol => {
             let report = heal::intake::patrol::read(&body).map_err(unreadable)?;
@@ -91,7 +93,7 @@ async fn store(app: &App, intake: &Intake, request: Request) -> Result<Value, Bo
         IntakeKind::Otlp => {
             let detail =
                 format!("Set `endpoint` to /hook/otlp/{}; exporters add /v1/logs to it.", intake.name);
-            return Err(Refused::new("malformed", StatusCode::NOT_FOUND, "No such address", &detail));
+            return Err(WebhookRefusal::new("malformed", StatusCode::NOT_FOUND, "No such address", &detail));
         }
         kind => parse(kind, &headers, &body, context).map_err(unreadable)?,
     };
@@ -105,14 +107,19 @@ async fn store(app: &App, intake: &Intake, request: Request) -> Result<Value, Bo
         keep(&app.healer, &intake.name, has_ids, batch, now).await.map_err(again)?;
     if let (0, Some(first)) = (new + known, refused.first()) {
         let all = refused.len();
-        return Err(match refused.iter().any(|one| one.reason == Reason::Cluster) {
+        return Err(match refused.iter().any(|one| one.reason == RefusalKind::Cluster) {
             true => {
-                let detail = format!("All {all} events were refused. The first: {}", first.why);
-                Refused::new("cluster", StatusCode::FORBIDDEN, "Not your cluster", &detail)
+                let detail = format!("All {all} events were refused. First error: {}", first.why);
+                WebhookRefusal::new("cluster", StatusCode::FORBIDDEN, "Cluster not allowed", &detail)
             }
             false => {
-                let detail = format!("None of {all} alerts can be read. The first: {}", first.why);
-                Refused::new("malformed", StatusCode::UNPROCESSABLE_ENTITY, "Unreadable message", &detail)
+                let detail = format!("None of {all} alerts can be read. First error: {}", first.why);
+                WebhookRefusal::new(
+                    "malformed",
+                    StatusCode::UNPROCESSABLE_ENTITY,
+                    "Unreadable message",
+                    &detail,
+                )
             }
         });
     }
@@ -125,7 +132,7 @@ fn parse(
     kind: IntakeKind,
     headers: &HeaderMap,
     body: &[u8],
-    context: Context<'_>,
+    context: IntakeContext<'_>,
 ) -> Result<Batch, ReadError> {
     match kind {
         IntakeKind::Alertmanager | IntakeKind::Grafana => alertmanager::read(body, context),

@@ -1,7 +1,7 @@
 //! Receives OpenTelemetry data at `POST /hook/otlp/<name>/v1/logs`, `/metrics` and `/traces`.
 //! Implements <https://opentelemetry.io/docs/specs/otlp/#otlphttp>.
 
-use super::accept::{Refused, accept, again, refuse, unreadable};
+use super::accept::{WebhookRefusal, accept, again, refuse, unreadable};
 use crate::{
     app::App,
     config::{Intake, IntakeKind},
@@ -17,8 +17,8 @@ use axum::{
 };
 use flate2::read::MultiGzDecoder;
 use heal::intake::{
-    Context, Scope,
-    otlp::{self, Encoding, Message, Rejected, Signal},
+    AllowedClusters, IntakeContext,
+    otlp::{self, Encoding, OtlpMessage, Rejected, Signal},
 };
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
@@ -40,7 +40,7 @@ pub(super) async fn receive(
         (Some(intake), Some(signal)) => {
             store(&app, intake, signal, encoding, request).await.map(|rejected| (signal, rejected))
         }
-        _ => Err(Refused::unauthorized()),
+        _ => Err(WebhookRefusal::unauthorized()),
     };
     match done {
         Ok((signal, rejected)) => {
@@ -68,7 +68,7 @@ async fn store(
     signal: Signal,
     encoding: Encoding,
     request: Request,
-) -> Result<Rejected, Box<Refused>> {
+) -> Result<Rejected, Box<WebhookRefusal>> {
     let (headers, body) = accept(app, intake, request).await?;
     let mut logs = app.healer.otlp.turn(&intake.name).await;
     let body = match header(&headers, CONTENT_ENCODING.as_str()) {
@@ -77,14 +77,14 @@ async fn store(
         _ => {
             let detail = "Use `compression: gzip` or `none`.";
             let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-            return Err(Refused::new("malformed", status, "Unknown compression", detail));
+            return Err(WebhookRefusal::new("malformed", status, "Unknown compression", detail));
         }
     };
     // Derive the id from the content, so that a repeated message has the same id.
     let id = Sha256::digest(&body).iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte));
-    let message = Message::read(signal, encoding, body).map_err(unreadable)?;
-    let scope = Scope::Intake { name: &intake.name, clusters: &intake.clusters };
-    let context = Context { scope, received: Timestamp::now() };
+    let message = OtlpMessage::read(signal, encoding, body).map_err(unreadable)?;
+    let scope = AllowedClusters::Intake { name: &intake.name, clusters: &intake.clusters };
+    let context = IntakeContext { scope, received: Timestamp::now() };
     let received = otlp::receive(&app.healer, &intake.name, &mut logs, message, id, context).await;
     let rejected = received.map_err(again)?;
     if rejected.count > 0 {
@@ -95,15 +95,15 @@ async fn store(
 }
 
 /// Decompresses a body. Limits the result, because a small compressed body can contain gigabytes.
-fn unpacked(body: &[u8], longest: usize) -> Result<Bytes, Box<Refused>> {
+fn unpacked(body: &[u8], longest: usize) -> Result<Bytes, Box<WebhookRefusal>> {
     let mut all = Vec::new();
     let read = MultiGzDecoder::new(body).take(longest as u64 + 1).read_to_end(&mut all);
     if read.is_err() {
         let detail = "The body is not valid gzip.";
-        return Err(Refused::new("malformed", StatusCode::BAD_REQUEST, "Unreadable message", detail));
+        return Err(WebhookRefusal::new("malformed", StatusCode::BAD_REQUEST, "Unreadable message", detail));
     }
     if all.len() > longest {
-        return Err(Refused::too_large(longest));
+        return Err(WebhookRefusal::too_large(longest));
     }
     Ok(all.into())
 }

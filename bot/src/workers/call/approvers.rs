@@ -1,7 +1,7 @@
 //! Sends direct messages to people who may approve a change. Each person gets the request's card
 //! once, and Petrel keeps it up to date.
 
-use crate::{access::needs::wanted_votes, app::App, config::call::Call};
+use crate::{access::needs::wanted_votes, app::App, config::call::CallSettings};
 use jiff::Timestamp;
 use ledger::{Actor, LedgerError, Person, RequestState, RequestView, Run};
 use std::{collections::BTreeSet, time::Duration};
@@ -24,7 +24,7 @@ pub async fn call(app: &App, now: Timestamp) -> Result<(), LedgerError> {
 }
 
 /// Returns the groups whose members get a message after a request has waited this long.
-fn due<'a>(groups: &'a [String], waited: Duration, call: &Call) -> &'a [String] {
+fn due<'a>(groups: &'a [String], waited: Duration, call: &CallSettings) -> &'a [String] {
     let mut at = call.approvers_after;
     let mut due = 0;
     while due < groups.len() && waited >= at {
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn groups_are_called_one_after_the_other() {
-        let call = Call {
+        let call = CallSettings {
             direct_messages: true,
             approvers_after: Duration::from_secs(60),
             next_group_after: Duration::from_secs(300),

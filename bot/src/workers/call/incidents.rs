@@ -1,7 +1,7 @@
 //! Pages people about an incident if no rule can fix it, or if nobody reacts to a critical one.
 //! When an incident ends, resolves its page and posts the result in its rooms.
 
-use super::pager::{Page, Pager};
+use super::pager::{Pager, PagerMessage};
 use crate::{access::needs::is_silenced, app::App, cards::draw, workers::notice::tell_rooms};
 use heal::incident::{End, Handling, Incident, Silence, Storm, Task};
 use jiff::{SignedDuration, Timestamp};
@@ -10,10 +10,10 @@ use serde_json::json;
 
 /// Delay before retrying after an error, and before checking a silenced incident again.
 const RETRY: SignedDuration = SignedDuration::from_secs(30);
-/// Delay before checking an incident again if only a change can make a page necessary. Each change
-/// of an incident triggers a check anyway.
+/// Delay before checking an incident that needs no page in its current state. Every change of the
+/// incident triggers a check anyway.
 const IDLE: SignedDuration = SignedDuration::from_hours(24);
-/// Maximum time for resolving a page that the paging service may never have accepted.
+/// How long Petrel tries to resolve a page that the paging service may never have accepted.
 const UNCERTAIN: SignedDuration = SignedDuration::from_hours(1);
 /// The highest severity.
 const CRITICAL: u8 = 5;
@@ -66,8 +66,9 @@ async fn look(
     Ok(Some(if page(app, pager, due, &incident, &why, now).await? { IDLE } else { RETRY }))
 }
 
-/// Returns the reason for paging people about an open incident, and the time to wait before.
-/// Returns `None` if a person or a fix is at work, or if the incident is not critical.
+/// Returns the reason for paging people about an open incident, and the delay before the page.
+/// Returns `None` if a person or a fix is handling the incident, or if it is neither escalated nor
+/// critical.
 async fn needs_page(
     app: &App,
     incident: &Incident,
@@ -79,7 +80,8 @@ async fn needs_page(
     }
     if incident.escalated.is_some() {
         let why = handling.rests.as_ref().or(handling.note.as_ref());
-        let why = why.map_or("a rule asks for people".into(), |why| format!("no automatic fix: {why}"));
+        let why =
+            why.map_or("a rule escalated the incident".into(), |why| format!("no automatic fix: {why}"));
         return Ok(Some((why, SignedDuration::ZERO)));
     }
     let is_at_work = match handling.course.as_ref().map(|course| &course.task) {
@@ -120,7 +122,7 @@ async fn page(
         (None, Storm::Calm) => format!("petrel-incident-{}", due.incident),
     };
     let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
-    let page = Page {
+    let page = PagerMessage {
         key: &key,
         summary: format!("{} at {}: {why}", names.join(", "), incident.group),
         source: incident.group.to_string(),

@@ -12,10 +12,10 @@ const SUMMARY: usize = 1_024;
 
 pub struct Pager {
     http: reqwest::Client,
-    to: call::Pager,
+    to: call::PagerSettings,
 }
 
-pub struct Page<'a> {
+pub struct PagerMessage<'a> {
     /// The deduplication key. The paging service merges events with the same key into one page.
     pub key: &'a str,
     pub summary: String,
@@ -38,16 +38,16 @@ impl Pager {
         }
     }
 
-    pub async fn page(&self, page: &Page<'_>) -> Result<(), String> {
-        let Page { key, source, link, .. } = page;
+    pub async fn page(&self, page: &PagerMessage<'_>) -> Result<(), String> {
+        let PagerMessage { key, source, link, .. } = page;
         let summary: String = page.summary.chars().take(SUMMARY).collect();
         self.send(match &self.to {
-            call::Pager::PagerDuty { key: routing_key, .. } => json!({
+            call::PagerSettings::PagerDuty { key: routing_key, .. } => json!({
                 "routing_key": routing_key.expose_secret(), "event_action": "trigger", "dedup_key": key,
                 "payload": { "summary": summary, "source": source, "severity": "critical" },
                 "client": "Petrel", "client_url": link,
             }),
-            call::Pager::Webhook(_) => json!({
+            call::PagerSettings::Webhook(_) => json!({
                 "event": "page", "key": key, "summary": summary, "source": source, "link": link,
             }),
         })
@@ -57,18 +57,18 @@ impl Pager {
     /// Resolves a page after its incident has ended.
     pub async fn resolve(&self, key: &str) -> Result<(), String> {
         self.send(match &self.to {
-            call::Pager::PagerDuty { key: routing_key, .. } => json!({
+            call::PagerSettings::PagerDuty { key: routing_key, .. } => json!({
                 "routing_key": routing_key.expose_secret(), "event_action": "resolve", "dedup_key": key,
             }),
-            call::Pager::Webhook(_) => json!({ "event": "resolve", "key": key }),
+            call::PagerSettings::Webhook(_) => json!({ "event": "resolve", "key": key }),
         })
         .await
     }
 
     async fn send(&self, event: Value) -> Result<(), String> {
         let address = match &self.to {
-            call::Pager::PagerDuty { url, .. } => format!("{url}/v2/enqueue"),
-            call::Pager::Webhook(address) => address.expose_secret().to_string(),
+            call::PagerSettings::PagerDuty { url, .. } => format!("{url}/v2/enqueue"),
+            call::PagerSettings::Webhook(address) => address.expose_secret().to_string(),
         };
         webhook::send(self.http.post(address).json(&event)).await.map(drop)
     }

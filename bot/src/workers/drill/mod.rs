@@ -3,7 +3,7 @@
 
 mod report;
 
-pub use report::{DrillOutcome, Report, Seconds};
+pub use report::{DrillOutcome, DrillReport, Seconds};
 
 use super::notice::tell_rooms;
 use crate::access::Guard;
@@ -19,7 +19,7 @@ const EVERY: Duration = Duration::from_secs(2);
 const BATCH: u32 = 20;
 /// Maximum number of the cluster's incidents that Petrel searches for the drill's incident.
 const INCIDENTS: u32 = 500;
-/// An incident can open this long before Petrel has recorded the fault.
+/// How long before the recorded start of the fault the drill's incident may have opened.
 const BEFORE: SignedDuration = SignedDuration::from_secs(5);
 
 pub async fn work(app: App) {
@@ -48,7 +48,7 @@ async fn store(app: &App, now: Timestamp) -> Result<(), LedgerError> {
 
 /// Returns the stored report of a drill, or creates it from the current state. Returns `None` if
 /// the request is no drill, or if Petrel has not created its fault yet.
-async fn of(app: &App, id: RequestId, now: Timestamp) -> Result<Option<Report>, LedgerError> {
+async fn of(app: &App, id: RequestId, now: Timestamp) -> Result<Option<DrillReport>, LedgerError> {
     if let Some(row) = app.ledger.drill(id).await? {
         let read = serde_json::from_value(row.doc);
         let corrupt = |error: serde_json::Error| LedgerError::Corrupt {
@@ -69,7 +69,7 @@ pub async fn report_for(
     who: &Who,
     id: RequestId,
     now: Timestamp,
-) -> Result<Option<Report>, LedgerError> {
+) -> Result<Option<DrillReport>, LedgerError> {
     match app.view_for(who, id, now).await? {
         Some(view) if may_read(app, who, &view.request, now) => of(app, id, now).await,
         _ => Ok(None),
@@ -87,7 +87,7 @@ fn access(drill: &Request) -> Access {
 }
 
 /// The message about the end of a drill.
-fn card(app: &App, drill: &Request, report: &Report) -> Card {
+fn card(app: &App, drill: &Request, report: &DrillReport) -> Card {
     let target = &drill.plan.target;
     let tone = match report.outcome {
         DrillOutcome::Healed => Tone::Good,
@@ -110,7 +110,7 @@ pub async fn newest(
     who: &Who,
     limit: u32,
     now: Timestamp,
-) -> Result<Vec<(Request, Option<Report>)>, LedgerError> {
+) -> Result<Vec<(Request, Option<DrillReport>)>, LedgerError> {
     let filter = RequestFilter { action: Some("drill".into()), limit, ..RequestFilter::default() };
     let mut all = Vec::new();
     for request in app.requests_for(who, filter, now).await?.rows {
@@ -120,7 +120,7 @@ pub async fn newest(
     Ok(all)
 }
 
-async fn make(app: &App, view: &RequestView, now: Timestamp) -> Result<Option<Report>, LedgerError> {
+async fn make(app: &App, view: &RequestView, now: Timestamp) -> Result<Option<DrillReport>, LedgerError> {
     let Some(began) = report::began(view) else {
         return Ok(None);
     };
@@ -129,7 +129,7 @@ async fn make(app: &App, view: &RequestView, now: Timestamp) -> Result<Option<Re
     let incidents: Vec<Incident> = found.into_iter().map(|(incident, _)| incident).collect();
     let Some(mut report) = report::report(view, &incidents, now) else { return Ok(None) };
     let before = app.ledger.drill_before(&report::key(view), began).await?;
-    let before = before.and_then(|row| serde_json::from_value::<Report>(row.doc).ok());
+    let before = before.and_then(|row| serde_json::from_value::<DrillReport>(row.doc).ok());
     report.healed_before = before
         .filter(|before| before.outcome == DrillOutcome::Healed)
         .and_then(|before| before.seconds.healed);

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 /// Maximum time that the report waits after the drill for the end of its incident.
 const PROOF: SignedDuration = SignedDuration::from_mins(5);
-/// Time that the report waits after the drill for a late alert if there is no incident.
+/// How long the report waits for a late alert if the drill ended without an incident.
 const NEWS: SignedDuration = SignedDuration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -62,7 +62,7 @@ impl Seconds {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct Report {
+pub struct DrillReport {
     #[schema(value_type = String)]
     pub request: RequestId,
     /// The kind of fault, such as `crash-loop`.
@@ -112,7 +112,7 @@ pub fn began(view: &RequestView) -> Option<Timestamp> {
 ///
 /// `incidents` contains the cluster's incidents since the drill began, oldest first. The first one
 /// about the drill's target belongs to the drill.
-pub fn report(view: &RequestView, incidents: &[Incident], now: Timestamp) -> Option<Report> {
+pub fn report(view: &RequestView, incidents: &[Incident], now: Timestamp) -> Option<DrillReport> {
     let began = began(view)?;
     let target = &view.request.plan.target;
     let ended = view.run.as_ref().and_then(|run| run.ended_at);
@@ -155,7 +155,7 @@ pub fn report(view: &RequestView, incidents: &[Incident], now: Timestamp) -> Opt
         _ => DrillOutcome::Failed,
     };
     let healing = helped.or_else(|| incident.and_then(|incident| incident.healings.last()));
-    Some(Report {
+    Some(DrillReport {
         request: view.request.id,
         fault: fault(view).to_string(),
         target: target.to_string(),
@@ -171,7 +171,7 @@ pub fn report(view: &RequestView, incidents: &[Incident], now: Timestamp) -> Opt
     })
 }
 
-impl Report {
+impl DrillReport {
     pub fn sentence(&self) -> String {
         let seconds = |value: Option<f64>| value.map_or("-".to_string(), |value| format!("{value:.0} s"));
         let rule = || self.rule.as_deref().unwrap_or("a rule");

@@ -14,7 +14,9 @@ const LONGEST: usize = 1_300;
 pub fn card(app: &App, model: &LanguageModel, incident: IncidentId, found: &InvestigationResult) -> Card {
     let id = incident.short();
     let (title, text) = match &found.conclusion {
-        Conclusion::Cause(text) => (format!("The model {} about incident {id}", model.model), quoted(text)),
+        Conclusion::Cause(text) => {
+            (format!("Answer of the model {} about incident {id}", model.model), quoted(text))
+        }
         Conclusion::Unknown(why) => (format!("No answer about incident {id}"), why.clone()),
     };
     let proposal = found.proposal.as_ref().map(|request| {

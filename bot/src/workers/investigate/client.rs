@@ -16,7 +16,7 @@ const ATTEMPTS: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(500);
 const LARGEST: usize = 4 << 20;
 
-pub struct Client<'a> {
+pub struct ModelClient<'a> {
     http: reqwest::Client,
     model: &'a LanguageModel,
 }
@@ -40,10 +40,10 @@ pub fn tokens(text: &str) -> i64 {
     i64::try_from(text.len() / 4).unwrap_or(i64::MAX)
 }
 
-impl<'a> Client<'a> {
+impl<'a> ModelClient<'a> {
     /// Creates a client without connecting to the server.
-    pub async fn new(model: &'a LanguageModel) -> Result<Client<'a>, String> {
-        Ok(Client { http: model.login().client().await?, model })
+    pub async fn new(model: &'a LanguageModel) -> Result<ModelClient<'a>, String> {
+        Ok(ModelClient { http: model.login().client().await?, model })
     }
 
     /// Checks whether the server accepts the token.
@@ -144,7 +144,7 @@ fn unreachable(error: reqwest::Error) -> ModelFailure {
 fn refusal(status: StatusCode) -> &'static str {
     match status.as_u16() {
         401 | 403 => "The model's server refuses the token of [investigate].",
-        404 => "The model's server knows neither this address nor this model.",
+        404 => "The model's server answered 404. Check url and model in [investigate].",
         429 => "The model's server gets too many requests, or its quota is used up.",
         500.. => "The model's server has an error.",
         _ => "The model's server refuses the question. Petrel's log says more.",

@@ -1,10 +1,10 @@
 //! The conversation with a language model, which calls tools until it can explain an incident.
 
-use super::client::{Client, tokens};
+use super::client::{ModelClient, tokens};
 use crate::access::Guard;
 use crate::app::App;
 use crate::cards::draw;
-use crate::config::{Budget, LanguageModel};
+use crate::config::{AgentLimits, LanguageModel};
 use crate::interfaces::console::address;
 use crate::interfaces::mcp::agent::{Agent, ToolResult};
 use crate::interfaces::mcp::{as_data, tools};
@@ -90,12 +90,12 @@ pub async fn investigate(
     };
     // Use an agent's identity, which can neither vote nor change anything without an approval.
     let Ok(actor) = format!("agent:{}", asked.actor).parse::<Actor>() else {
-        return Ok(nothing("Your identity is too long for this."));
+        return Ok(nothing("Your identity is too long to start an investigation."));
     };
     let Some(who) = app.gate.who(&actor).await? else {
         return Ok(nothing("You are no longer in the policy file."));
     };
-    let client = match Client::new(model).await {
+    let client = match ModelClient::new(model).await {
         Ok(client) => client,
         Err(why) => return Ok(nothing(&why)),
     };
@@ -104,7 +104,7 @@ pub async fn investigate(
         app: app.clone(),
         actor,
         name: format!("the model {}", model.model),
-        budget: Budget::default(),
+        budget: AgentLimits::default(),
         only_request: Some(key.clone()),
     };
     let mut talk = Conversation {
@@ -132,7 +132,11 @@ pub async fn investigate(
 }
 
 impl Conversation<'_> {
-    async fn conclude(&mut self, client: &Client<'_>, lease: Duration) -> Result<Conclusion, LedgerError> {
+    async fn conclude(
+        &mut self,
+        client: &ModelClient<'_>,
+        lease: Duration,
+    ) -> Result<Conclusion, LedgerError> {
         let left = self.model.within - Timestamp::now().duration_since(self.asked.asked_at);
         let left = Duration::try_from(left).unwrap_or_default();
         let until = Instant::now() + left;
@@ -196,7 +200,7 @@ impl Conversation<'_> {
         let is_spent = self.app.ledger.investigation_cost(day).await? >= self.model.cost_per_day;
         Ok((is_spent && self.model.has_prices()).then(|| {
             let most = self.app.config.prices.words(self.model.cost_per_day);
-            format!("Investigations may cost {most} in 24 hours, and that is used up.")
+            format!("The budget for investigations, {most} in 24 hours, is used up.")
         }))
     }
 
@@ -221,7 +225,7 @@ impl Conversation<'_> {
         };
         match (name.as_str(), arguments) {
             (Some(name), Some(arguments)) => self.call(name, arguments).await,
-            _ => Ok("This call has no name, or its arguments are no JSON object.".into()),
+            _ => Ok("This call has no name, or its arguments are not a JSON object.".into()),
         }
     }
 

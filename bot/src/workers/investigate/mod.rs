@@ -6,7 +6,7 @@ mod client;
 mod conversation;
 
 use crate::{access::only_for_you, app::App, cards::draw, config::LanguageModel};
-use client::Client;
+use client::ModelClient;
 use conversation::{Conclusion, investigate};
 use jiff::Timestamp;
 use ledger::{Investigation, LedgerError, ModelUsage, Ticker, Wake};
@@ -15,7 +15,7 @@ use std::{pin::pin, time::Duration};
 use tokio::{task::JoinSet, time::sleep};
 
 const EVERY: Duration = Duration::from_secs(1);
-/// Database notifications within this time cause a single query.
+/// Delay that batches database notifications into a single query.
 const GATHER: Duration = Duration::from_millis(50);
 /// Maximum number of concurrent investigations per process.
 const AT_ONCE: usize = 4;
@@ -26,7 +26,7 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 
 /// Checks for `petrel check` whether the model's server accepts the token.
 pub async fn check(model: &LanguageModel) -> Result<(), String> {
-    Client::new(model).await?.check().await
+    ModelClient::new(model).await?.check().await
 }
 
 pub async fn work(app: App) {

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 const EVERY: Duration = Duration::from_secs(30);
 const WITHIN: Duration = Duration::from_secs(10);
 const LARGEST: usize = 8 << 20;
-/// Petrel uses the last known people on call for this time if it cannot read a schedule.
+/// How long Petrel keeps the last known people on call if it cannot read a schedule.
 const TRUSTED: Duration = Duration::from_secs(5 * 60);
 
 pub async fn work(app: App) {

@@ -2,12 +2,12 @@
 //! so that log rules can read them.
 
 use super::{
-    message::{Group, Message, Rejected, SEND_LESS, Signal},
+    message::{OtlpMessage, Rejected, ResourceRecords, SEND_LESS, Signal},
     parts::decode,
-    reader::{Lines, MOST_LOGS},
+    reader::{MOST_LOGS, NewLines},
     resource::{members, of_resource, source, subject, text, time, value},
 };
-use crate::intake::Context;
+use crate::intake::IntakeContext;
 use jiff::{SignedDuration, Timestamp};
 use opentelemetry_proto::tonic::{
     logs::v1::LogRecord,
@@ -20,13 +20,13 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub struct Records {
     /// Log lines by the key of their log.
-    pub logs: BTreeMap<String, Vec<Lines>>,
+    pub logs: BTreeMap<String, Vec<NewLines>>,
     pub rejected: Rejected,
 }
 
 impl Records {
     /// Converts log records, or spans with an error, to log lines.
-    pub fn read(message: Message, context: Context<'_>) -> Records {
+    pub fn read(message: OtlpMessage, context: IntakeContext<'_>) -> Records {
         let mut all = Records::default();
         for group in message.groups {
             let count = group.records.len();
@@ -37,7 +37,12 @@ impl Records {
         all
     }
 
-    fn add(&mut self, signal: Signal, group: Group, context: Context<'_>) -> Result<(), String> {
+    fn add(
+        &mut self,
+        signal: Signal,
+        group: ResourceRecords,
+        context: IntakeContext<'_>,
+    ) -> Result<(), String> {
         let labels = of_resource(group.resource)?;
         let (cluster, subject) = subject(&labels, context.scope)?;
         let source = source(&labels, subject);
@@ -64,7 +69,7 @@ impl Records {
             self.rejected.add(text.lines().count(), format!("more than {MOST_LOGS} workloads; {SEND_LESS}"));
             return Ok(());
         }
-        self.logs.entry(log).or_default().push(Lines { cluster, source, text });
+        self.logs.entry(log).or_default().push(NewLines { cluster, source, text });
         Ok(())
     }
 }

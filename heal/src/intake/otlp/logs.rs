@@ -3,13 +3,13 @@
 use super::{
     lines::Records,
     message::Rejected,
-    reader::{Logs, RuleResults},
+    reader::{LogReader, RuleResults},
     resource::{Services, find_workload},
 };
 use crate::{
     event::State,
     healer::Healer,
-    intake::{Context, Scope, keep, patrol},
+    intake::{AllowedClusters, IntakeContext, keep, patrol},
 };
 use ::patrol::report::Report;
 use jiff::{SignedDuration, Timestamp};
@@ -26,7 +26,7 @@ const TOO_MANY: &str =
 pub(super) async fn read(
     healer: &Healer,
     intake: &str,
-    own: &mut Logs,
+    own: &mut LogReader,
     Records { logs, mut rejected }: Records,
     id: u64,
     now: Timestamp,
@@ -40,7 +40,7 @@ pub(super) async fn read(
     let mut room = memory.room;
     let (mut all_changed, mut all_known) = (Vec::new(), Vec::new());
     for (name, lines) in logs {
-        // Let other messages continue, even if this one is large.
+        // Yield, so that a large message does not block other tasks.
         tokio::task::yield_now().await;
         let doc = memory.docs.get(&name);
         let RuleResults { cluster, report, changed, known } = own.read(&name, doc, &lines, id, now);
@@ -75,9 +75,9 @@ async fn store(
     report: Report,
     now: Timestamp,
 ) -> Result<(), LedgerError> {
-    let scope = Scope::Intake { name: intake, clusters: std::slice::from_ref(cluster) };
-    let mut batch = patrol::receive(&healer.ledger, report, Context { scope, received: now }).await?;
-    // All events are about the same workload, so search it only once.
+    let scope = AllowedClusters::Intake { name: intake, clusters: std::slice::from_ref(cluster) };
+    let mut batch = patrol::receive(&healer.ledger, report, IntakeContext { scope, received: now }).await?;
+    // All events are about the same workload, so look up the workload only once.
     let mut firing = batch.events.iter_mut().filter(|event| event.state == State::Firing);
     if let Some(first) = firing.next() {
         let service = first.labels.get("workload");

@@ -33,14 +33,14 @@ pub enum Encoding {
 
 /// An OpenTelemetry message. Its records are decoded one by one to save memory.
 #[derive(Debug)]
-pub struct Message {
+pub struct OtlpMessage {
     pub signal: Signal,
-    pub(super) groups: Vec<Group>,
+    pub(super) groups: Vec<ResourceRecords>,
 }
 
 /// The records of one resource, such as a pod.
 #[derive(Debug)]
-pub(super) struct Group {
+pub(super) struct ResourceRecords {
     pub resource: Bytes,
     /// Encoded log records, spans or metrics.
     pub records: Vec<Bytes>,
@@ -50,7 +50,7 @@ pub(super) struct Group {
 #[derive(Debug, Default)]
 pub struct Rejected {
     pub count: i64,
-    /// Why the first of them was rejected.
+    /// Why the first rejected record was rejected.
     pub why: String,
 }
 
@@ -75,16 +75,16 @@ impl Signal {
     }
 }
 
-impl Message {
+impl OtlpMessage {
     /// Reads a message without decoding its records. Fails if it has too many of them.
-    pub fn read(signal: Signal, encoding: Encoding, body: Bytes) -> Result<Message, ReadError> {
+    pub fn read(signal: Signal, encoding: Encoding, body: Bytes) -> Result<OtlpMessage, ReadError> {
         let body = match (encoding, signal) {
             (Encoding::Protobuf, _) => body,
             (Encoding::Json, Signal::Logs) => from_json::<ExportLogsServiceRequest>(&body)?,
             (Encoding::Json, Signal::Metrics) => from_json::<ExportMetricsServiceRequest>(&body)?,
             (Encoding::Json, Signal::Traces) => from_json::<ExportTraceServiceRequest>(&body)?,
         };
-        Ok(Message { signal, groups: groups(body)? })
+        Ok(OtlpMessage { signal, groups: groups(body)? })
     }
 }
 
@@ -95,7 +95,7 @@ fn from_json<T: prost::Message + DeserializeOwned>(body: &[u8]) -> Result<Bytes,
 
 /// Finds the records of each resource.
 /// This works for all signals, because their messages have the same structure.
-fn groups(body: Bytes) -> Result<Vec<Group>, ReadError> {
+fn groups(body: Bytes) -> Result<Vec<ResourceRecords>, ReadError> {
     let (mut groups, mut count) = (Vec::new(), 0);
     for group in parts(body, 1) {
         let group = group?;
@@ -113,7 +113,7 @@ fn groups(body: Bytes) -> Result<Vec<Group>, ReadError> {
         }
         if !records.is_empty() {
             let resource = parts(group, 1).next().transpose()?.unwrap_or_default();
-            groups.push(Group { resource, records });
+            groups.push(ResourceRecords { resource, records });
         }
     }
     Ok(groups)

@@ -2,14 +2,14 @@
 //! if a rule refers to them: `on event "queue.size" where labels.value > 100`.
 
 use super::{
-    message::{Group, MOST_RECORDS, Message, Rejected, SEND_LESS},
+    message::{MOST_RECORDS, OtlpMessage, Rejected, ResourceRecords, SEND_LESS},
     parts::{decode, parts},
     resource::{MOST_SERVICES, Services, find_workload, labels, of_resource, subject, time},
 };
 use crate::{
     event::{Event, Evidence, Fingerprint, Origin, Severity, State, Subject},
     healer::Healer,
-    intake::{Batch, Context, fields::bounded, keep, kubernetes::new_event},
+    intake::{Batch, IntakeContext, fields::bounded, keep, kubernetes::new_event},
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::LedgerError;
@@ -74,16 +74,16 @@ impl NewEvents {
     }
 }
 
-/// Stores an event for each value that matches a rule, and when it no longer matches.
+/// Stores an event when a metric matches a rule, and another event when it stops matching.
 pub(super) async fn receive(
     healer: &Healer,
     intake: &str,
-    message: Message,
-    context: Context<'_>,
+    message: OtlpMessage,
+    context: IntakeContext<'_>,
 ) -> Result<Rejected, LedgerError> {
     let (rules, mut news, mut count) = (healer.rules.current(), NewEvents::default(), 0);
     let mut services = Services::new();
-    for Group { resource, records } in message.groups {
+    for ResourceRecords { resource, records } in message.groups {
         let read = of_resource(resource).and_then(|own| Ok((subject(&own, context.scope)?.1, own)));
         let (mut about, own) = match read {
             Ok(read) => read,
@@ -107,7 +107,7 @@ pub(super) async fn receive(
         }
         for (name, metric) in &wanted {
             for (kind, point) in points(metric) {
-                // Let other messages continue, even if this one is large.
+                // Yield, so that a large message does not block other tasks.
                 tokio::task::coop::consume_budget().await;
                 count += 1;
                 if count > MOST_RECORDS {
@@ -194,7 +194,7 @@ fn event(
     point: Bytes,
     own: &BTreeMap<String, String>,
     about: &Subject,
-    context: Context<'_>,
+    context: IntakeContext<'_>,
 ) -> Result<Option<(String, Event)>, String> {
     let Some(point) = Point::read(kind, point)? else { return Ok(None) };
     let mut all = labels(point.attributes);

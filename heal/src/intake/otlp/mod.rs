@@ -12,10 +12,10 @@ mod reader;
 mod resource;
 
 pub use lines::Records;
-pub use message::{Encoding, Message, Rejected, Signal, answer, refusal};
-pub use reader::{Intakes, Lines, Logs};
+pub use message::{Encoding, OtlpMessage, Rejected, Signal, answer, refusal};
+pub use reader::{Intakes, LogReader, NewLines};
 
-use super::Context;
+use super::IntakeContext;
 use crate::healer::Healer;
 use jiff::Timestamp;
 use ledger::{LedgerError, Ticker};
@@ -29,10 +29,10 @@ const EVERY: Duration = Duration::from_secs(10);
 pub async fn receive(
     healer: &Healer,
     intake: &str,
-    logs: &mut Logs,
-    message: Message,
+    logs: &mut LogReader,
+    message: OtlpMessage,
     id: u64,
-    context: Context<'_>,
+    context: IntakeContext<'_>,
 ) -> Result<Rejected, LedgerError> {
     if message.signal == Signal::Metrics {
         return metrics::receive(healer, intake, message, context).await;

@@ -4,9 +4,9 @@ use crate::rules::Rules;
 use actions::secret::hide;
 use jiff::{SignedDuration, Timestamp};
 use patrol::{
-    engine::{self, AfterInput, Engine, Framing, Input, Log, Memory},
+    engine::{self, AfterInput, Engine, Framing, Log, Memory, ReadChunk},
     report::{Patterns, Report},
-    rule::Source,
+    rule::LogSource,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ use tokio::sync::OwnedMutexGuard;
 
 /// The findings of a log end if it has no new records for this long.
 const SILENT: SignedDuration = SignedDuration::from_hours(24);
-/// How often to report the number of each log message.
+/// Interval between two reports of the log message counts.
 const COUNTED: SignedDuration = SignedDuration::from_mins(10);
 /// Maximum number of logs in a message.
 /// Also the number of logs per intake whose message patterns this process remembers.
@@ -28,20 +28,20 @@ const IDS: usize = 20;
 
 /// New lines of one log, in the format of container runtimes.
 #[derive(Debug)]
-pub struct Lines {
+pub struct NewLines {
     pub cluster: String,
-    pub source: Source,
+    pub source: LogSource,
     pub text: String,
 }
 
 /// The log patterns that this process has learned, by intake.
 #[derive(Clone, Default)]
-pub struct Intakes(Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<Logs>>>>>);
+pub struct Intakes(Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<LogReader>>>>>);
 
 impl Intakes {
     /// Waits until no other message of this intake is being read, and locks its logs.
     /// One message at a time needs little memory, and a slow message delays only its own intake.
-    pub async fn turn(&self, intake: &str) -> OwnedMutexGuard<Logs> {
+    pub async fn turn(&self, intake: &str) -> OwnedMutexGuard<LogReader> {
         let all = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let logs = all().entry(intake.into()).or_default().clone();
         logs.lock_owned().await
@@ -50,7 +50,7 @@ impl Intakes {
 
 /// The log rules, and the message patterns that this process has seen.
 /// The counts of rules are in the database, because any replica can receive the next records.
-pub struct Logs {
+pub struct LogReader {
     version: String,
     rules: Arc<engine::Rules>,
     engine: Engine,
@@ -67,7 +67,7 @@ pub(super) struct CachedLog {
 #[derive(Clone, Serialize, Deserialize)]
 struct StoredLog {
     cluster: String,
-    source: Source,
+    source: LogSource,
     memory: Memory,
     /// When new records last changed `memory`.
     at: Timestamp,
@@ -86,21 +86,21 @@ pub(super) struct RuleResults {
     pub known: Option<CachedLog>,
 }
 
-impl Default for Logs {
-    fn default() -> Logs {
+impl Default for LogReader {
+    fn default() -> LogReader {
         let (version, rules, known) = (String::new(), Arc::default(), HashMap::new());
-        Logs { version, engine: Engine::new(Arc::clone(&rules), hide), rules, known }
+        LogReader { version, engine: Engine::new(Arc::clone(&rules), hide), rules, known }
     }
 }
 
 impl StoredLog {
-    fn new(first: &Lines, now: Timestamp) -> StoredLog {
+    fn new(first: &NewLines, now: Timestamp) -> StoredLog {
         let (cluster, source) = (first.cluster.clone(), first.source.clone());
         StoredLog { cluster, source, memory: Memory::default(), at: now, ids: Vec::new() }
     }
 }
 
-impl Logs {
+impl LogReader {
     pub(super) fn load(&mut self, rules: &Rules) {
         if rules.version() == self.version {
             return;
@@ -115,14 +115,14 @@ impl Logs {
         }
     }
 
-    /// Applies the log rules to new lines of a log, and ends old findings.
-    /// `id` identifies the message, and `doc` is the stored state of the log.
-    /// If the result is not stored, the next call finds the same again.
+    /// Applies the log rules to new lines of a log, and ends old findings. `id` identifies the
+    /// message, and `doc` is the stored state of the log. If the caller does not store the result,
+    /// the next call returns the same findings.
     pub(super) fn read(
         &mut self,
         name: &str,
         doc: Option<&Value>,
-        lines: &[Lines],
+        lines: &[NewLines],
         id: u64,
         now: Timestamp,
     ) -> RuleResults {
@@ -164,7 +164,7 @@ impl Logs {
     fn read_log(
         &mut self,
         known: &mut CachedLog,
-        lines: &[Lines],
+        lines: &[NewLines],
         id: u64,
         stored: &mut StoredLog,
         now: Timestamp,
@@ -173,14 +173,14 @@ impl Logs {
         let CachedLog { log, reported } = known;
         log.memory = std::mem::take(&mut stored.memory);
         let mut offset = 0;
-        for Lines { source, text, .. } in lines {
+        for NewLines { source, text, .. } in lines {
             // The workload has a new release or new labels.
             if log.source != *source {
                 log.source = source.clone();
                 log.load(&self.rules);
             }
             let (bytes, framing, next) = (text.as_bytes(), Framing::Container, AfterInput::Quiet);
-            let input = Input { bytes, framing, file: id, offset, next, now };
+            let input = ReadChunk { bytes, framing, file: id, offset, next, now };
             self.engine.read(log, input, &mut report.findings);
             offset += text.len() as u64;
         }
@@ -195,8 +195,8 @@ impl Logs {
         stored.memory = std::mem::take(&mut log.memory);
     }
 
-    /// Remembers the patterns of these logs.
-    /// If there are too many logs, forgets those that had no new lines for the longest time.
+    /// Remembers the patterns of these logs. If there are too many logs, forgets the least recently
+    /// active logs.
     pub(super) fn keep(&mut self, known: Vec<(String, CachedLog)>) {
         self.known.extend(known);
         while self.known.len() > MOST_LOGS {

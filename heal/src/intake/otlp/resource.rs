@@ -5,7 +5,7 @@ use super::parts::decode;
 use crate::{
     event::{Subject, Workload},
     intake::{
-        Scope,
+        AllowedClusters,
         fields::{LONGEST_NAME, MOST_LABELS, cut},
         labels,
     },
@@ -17,7 +17,7 @@ use opentelemetry_proto::tonic::{
     common::v1::{AnyValue, KeyValue, any_value::Value as Any},
     resource::v1::Resource,
 };
-use patrol::{agent::workload_of, rule::Source};
+use patrol::{agent::workload_of, rule::LogSource};
 use prost::bytes::Bytes;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, HashMap};
@@ -61,13 +61,13 @@ pub(super) fn of_resource(resource: Bytes) -> Result<BTreeMap<String, String>, S
 /// Fails if the intake may not report data about this cluster.
 pub(super) fn subject(
     labels: &BTreeMap<String, String>,
-    scope: Scope<'_>,
+    scope: AllowedClusters<'_>,
 ) -> Result<(String, Subject), String> {
     let subject = labels::subject(labels, scope).map_err(|foreign| foreign.to_string())?;
     match &subject.cluster {
         Some(cluster) => Ok((cluster.clone(), subject)),
         None => Err(
-            "the resource attribute `k8s.cluster.name` is missing, and the [[intake]] lists several clusters"
+            "set the resource attribute `k8s.cluster.name`, because the [[intake]] lists several clusters"
                 .into(),
         ),
     }
@@ -122,7 +122,7 @@ pub(super) async fn find_workload(
 
 /// Returns the fields by which log rules select logs. All pods of a workload share one log,
 /// because Petrel does not learn from OpenTelemetry when a pod has ended.
-pub(super) fn source(labels: &BTreeMap<String, String>, subject: Subject) -> Source {
+pub(super) fn source(labels: &BTreeMap<String, String>, subject: Subject) -> LogSource {
     let label = |name: &str| labels.get(name).cloned();
     let mut source = label("pod").map(|pod| workload_of(&pod)).unwrap_or_default();
     if let Some(workload) = subject.workload {
@@ -161,7 +161,7 @@ pub(super) fn value(any: AnyValue) -> Value {
         Some(Any::ArrayValue(list)) => list.values.into_iter().map(value).collect(),
         Some(Any::KvlistValue(list)) => members(list.values).into(),
         Some(Any::BytesValue(bytes)) => String::from_utf8_lossy(&bytes).into(),
-        // Text indices are only valid in profiles.
+        // String table indices are only valid in OpenTelemetry profiles.
         Some(Any::StringValueStrindex(_)) | None => "".into(),
     }
 }

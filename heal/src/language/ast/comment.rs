@@ -8,7 +8,7 @@ pub type Text = At<String>;
 
 /// A comment or an empty line between two items.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Line {
+pub enum Trivia {
     /// A comment, including its `#` or `//`.
     Comment(String),
     /// An empty line after a comment.
@@ -18,7 +18,7 @@ pub enum Line {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Commented<T> {
     /// Comments and empty lines before the value.
-    pub before: Vec<Line>,
+    pub before: Vec<Trivia>,
     pub value: T,
     /// A comment after the value on the same line.
     pub after: Option<String>,
@@ -29,6 +29,6 @@ pub struct Commented<T> {
 pub struct List<T> {
     pub items: Vec<Commented<T>>,
     /// Comments before the closing bracket.
-    pub end: Vec<Line>,
+    pub end: Vec<Trivia>,
     pub span: Span,
 }

@@ -1,6 +1,6 @@
 //! Syntax tree: a whole `.heal` file.
 
-use super::comment::{Commented, Line};
+use super::comment::{Commented, Trivia};
 use super::inspection::Inspection;
 use super::log::Log;
 use super::objective::Objective;
@@ -19,5 +19,5 @@ pub struct File {
     pub objectives: Vec<Commented<Objective>>,
     /// The runbooks. The formatter puts them at the end of the file.
     pub runbooks: Vec<Commented<Runbook>>,
-    pub end: Vec<Line>,
+    pub end: Vec<Trivia>,
 }

@@ -1,6 +1,6 @@
 //! Syntax tree: inspections.
 
-use super::comment::{Commented, Line, Text};
+use super::comment::{Commented, Text, Trivia};
 use super::rule::Condition;
 use crate::language::Span;
 
@@ -16,7 +16,7 @@ pub struct Inspection {
     pub every: Option<Commented<Text>>,
     /// The checks to run. If empty, all built-in checks run.
     pub checks: Vec<Commented<InspectionCheck>>,
-    pub end: Vec<Line>,
+    pub end: Vec<Trivia>,
     pub span: Span,
 }
 

@@ -1,6 +1,6 @@
 //! Syntax tree: log rules.
 
-use super::comment::{Commented, Line, Text};
+use super::comment::{Commented, Text, Trivia};
 use super::rule::{Attribute, Expression, Operator};
 use crate::language::{At, Span};
 use std::time::Duration;
@@ -18,14 +18,14 @@ pub struct Log {
     /// When to report matching lines. If `None`, each line is reported.
     pub report: Option<Commented<LogReport>>,
     pub severity: Option<Commented<At<u32>>>,
-    pub end: Vec<Line>,
+    pub end: Vec<Trivia>,
     pub span: Span,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum LogCondition {
     /// Compares a field of the line, such as `took > 10s`.
-    Field { field: Attribute, operator: At<Operator>, value: At<Quantity> },
+    Field { field: Attribute, operator: At<Operator>, value: At<ComparedValue> },
     /// Requires an earlier line, such as `after "retry=3" within 30s`.
     After { pattern: Text, within: At<Duration> },
 }
@@ -40,7 +40,7 @@ pub enum LogReport {
 
 /// The value to which a field is compared.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Quantity {
+pub enum ComparedValue {
     /// A number. It is never NaN or infinite.
     Number(f64),
     Text(String),

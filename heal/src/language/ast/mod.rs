@@ -9,13 +9,13 @@ mod objective;
 mod rule;
 pub mod runbook;
 
-pub use comment::{Commented, Line, List, Text};
+pub use comment::{Commented, List, Text, Trivia};
 pub use file::File;
 pub use inspection::{Inspection, InspectionCheck};
 pub use ledger::event::Origin;
-pub use log::{Log, LogCondition, LogReport, Quantity};
+pub use log::{ComparedValue, Log, LogCondition, LogReport};
 pub use objective::{Goal, Objective};
 pub use rule::{
-    ANY, Argument, Attribute, Call, Check, Condition, Expression, Given, Limit, On, Operator, Pod, Rule,
-    Scope, Step, Subject, Value, Verify, Which,
+    ANY, Argument, Attribute, Call, Check, Condition, Expression, Given, Limit, LimitScope, On, Operator,
+    Pod, Rule, Step, Subject, Value, Verify, Which,
 };

@@ -1,6 +1,6 @@
 //! Syntax tree: objectives.
 
-use super::comment::{Commented, Line, Text};
+use super::comment::{Commented, Text, Trivia};
 use crate::language::{At, Span};
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub struct Objective {
     /// A PromQL query for all requests per second, such as `total "…"`.
     /// It exists only together with `good`.
     pub total: Option<Commented<Text>>,
-    pub end: Vec<Line>,
+    pub end: Vec<Trivia>,
     pub span: Span,
 }
 

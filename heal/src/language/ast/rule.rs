@@ -1,6 +1,6 @@
 //! Syntax tree: healing rules.
 
-use super::comment::{Commented, Line, List, Text};
+use super::comment::{Commented, List, Text, Trivia};
 use crate::language::{At, Span};
 use ledger::event::Origin;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ pub struct Rule {
     pub on: Commented<On>,
     /// Conditions that must all be true, such as `when promql("…") > 0.05`.
     pub when: Vec<Commented<Condition>>,
-    /// How recently the target may have been healed, such as `unless healed within 30m`.
+    /// Skips the rule if the target was healed recently, such as `unless healed within 30m`.
     pub unless: Option<Commented<At<Duration>>>,
     /// Limits on the number of healings, such as `limit 3 per 1h per workload`.
     pub limits: Vec<Commented<Limit>>,
@@ -27,7 +27,7 @@ pub struct Rule {
     /// Steps to run if the first steps did not help.
     pub otherwise: Option<Commented<List<Step>>>,
     /// Comments before the closing brace.
-    pub end: Vec<Line>,
+    pub end: Vec<Trivia>,
     /// The position of the first line of the rule.
     pub span: Span,
 }
@@ -153,7 +153,7 @@ pub enum Condition {
 /// The pod for a command, such as `in pod(workload, container: "app")`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pod {
-    /// Which pod to use: the pod of the event, any running pod of its workload, or a pod by name.
+    /// The pod to use: the pod of the event, any running pod of its workload, or a pod by name.
     pub which: At<Which>,
     /// The name of the container. It is required if the pod has several containers.
     pub container: Option<Text>,
@@ -179,12 +179,12 @@ pub enum Subject {
 pub struct Limit {
     pub count: At<u32>,
     pub per: At<Duration>,
-    pub scope: At<Scope>,
+    pub scope: At<LimitScope>,
 }
 
 /// The scope for which a limit counts healings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Scope {
+pub enum LimitScope {
     Workload,
     Namespace,
     Cluster,
@@ -266,7 +266,7 @@ macro_rules! words {
 }
 
 words!(Subject { Workload = "workload", Pod = "pod", Node = "node" });
-words!(Scope { Workload = "workload", Namespace = "namespace", Cluster = "cluster", Rule = "rule" });
+words!(LimitScope { Workload = "workload", Namespace = "namespace", Cluster = "cluster", Rule = "rule" });
 words!(Operator {
     Equal = "==",
     NotEqual = "!=",

@@ -1,9 +1,9 @@
 //! Syntax tree: runbooks.
 
-use super::comment::{Commented, Line, List, Text};
+use super::comment::{Commented, List, Text, Trivia};
 use crate::language::{At, Span};
 use actions::runbook::Accepts;
-use ledger::{Operation, Risk};
+use ledger::{FormulaOperation, Risk};
 use std::time::Duration;
 
 /// A runbook, such as `runbook "kafka-scale-out" { … }`.
@@ -13,7 +13,7 @@ pub struct Runbook {
     /// All clauses except `then`, in the order of the file.
     pub clauses: Vec<Commented<Clause>>,
     pub then: Commented<List<Statement>>,
-    pub end: Vec<Line>,
+    pub end: Vec<Trivia>,
     pub span: Span,
 }
 
@@ -122,7 +122,7 @@ pub enum Part {
     List(Vec<Term>),
     Object(Vec<(Text, Term)>),
     Not(Box<Term>),
-    Operation(Box<Term>, Operation, Box<Term>),
+    Operation(Box<Term>, FormulaOperation, Box<Term>),
     /// A function call, such as `now(pool)`.
     Call(Text, Vec<Term>),
 }

@@ -16,7 +16,7 @@ pub(super) fn check(problems: &mut Problems, condition: &Condition, within: Opti
             }
             numeric(problems, operator);
             if let Some(lasting) = lasting {
-                between(problems, lasting, SECOND, DAY, "the time a query must hold");
+                between(problems, lasting, SECOND, DAY, "the time after `for`");
                 if within.is_some_and(|within| lasting.value >= within) {
                     problems.push(
                         Problem::error(lasting.span, "this can never be verified in time")
@@ -62,10 +62,10 @@ pub(super) fn check(problems: &mut Problems, condition: &Condition, within: Opti
         }
         Condition::Log { pattern: lines, within, operator, count } => {
             regex(problems, lines.span, &lines.value);
-            between(problems, within, SECOND, DAY, "the time to look back");
+            between(problems, within, SECOND, DAY, "the time after `within`");
             numeric(problems, operator);
             if count.value < 0.0 || count.value.fract() != 0.0 {
-                problems.push(Problem::error(count.span, "lines are counted in whole numbers"));
+                problems.push(Problem::error(count.span, "the number of lines must be a whole number"));
             } else if count.value == 0.0
                 && matches!(operator.value, Operator::Less | Operator::GreaterOrEqual)
             {

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 /// The fields that a filter can use.
 pub(super) struct Attributes {
-    /// What has these fields, for error messages, such as `an event`.
+    /// The name of the filtered item in error messages, such as `an event`.
     pub owner: &'static str,
     pub texts: &'static [&'static str],
     /// Fields that need a key, such as `labels` in `labels.app`.
@@ -180,9 +180,12 @@ fn contradiction(problems: &mut Problems, parts: &[Expression]) {
                 let name = attribute_text(attribute);
                 match equal.get(&name) {
                     Some((other, first)) if other != text => problems.push(
-                        Problem::error(attribute.span().to(value.span), format!("`{name}` has two values"))
-                            .related(*first, "the other")
-                            .help("this rule would never act; for either of them write `in […]`"),
+                        Problem::error(
+                            attribute.span().to(value.span),
+                            format!("`{name}` cannot equal both values"),
+                        )
+                        .related(*first, "the other")
+                        .help("this rule would never act; to match either value, write `in […]`"),
                     ),
                     Some(_) => {}
                     None => {

@@ -2,7 +2,7 @@
 
 use super::filter::{self, Attributes};
 use super::value::{DAY, SECOND, between, regex};
-use crate::language::ast::{Log, LogCondition, LogReport, Quantity};
+use crate::language::ast::{ComparedValue, Log, LogCondition, LogReport};
 use crate::language::problem::{Problem, Problems};
 use patrol::report::{NEW_ERROR, NEW_WARNING};
 
@@ -43,19 +43,19 @@ pub(super) fn check(problems: &mut Problems, log: &Log) {
     match log.report.as_ref().map(|report| &report.value) {
         Some(LogReport::AtLeast { count, within, .. }) => {
             if !(1..=MOST).contains(&count.value) {
-                problems.push(Problem::error(count.span, format!("the number of lines is 1 to {MOST}")));
+                problems.push(Problem::error(count.span, format!("the line count must be 1 to {MOST}")));
             }
-            between(problems, within, SECOND, DAY, "the time to count lines");
+            between(problems, within, SECOND, DAY, "the time after `within`");
         }
         Some(LogReport::Missing(lasting)) => {
-            between(problems, lasting, SECOND, DAY, "the time without a line")
+            between(problems, lasting, SECOND, DAY, "the time after `missing for`")
         }
         None => {}
     }
     if let Some(severity) = log.severity.as_ref().map(|severity| &severity.value)
         && !(1..=5).contains(&severity.value)
     {
-        problems.push(Problem::error(severity.span, "severity is 1 to 5").help("5 is the most severe"));
+        problems.push(Problem::error(severity.span, "severity must be 1 to 5").help("5 is the most severe"));
     }
 }
 
@@ -63,19 +63,19 @@ fn condition(problems: &mut Problems, condition: &LogCondition) {
     match condition {
         LogCondition::After { pattern, within } => {
             regex(problems, pattern.span, &pattern.value);
-            between(problems, within, SECOND, DAY, "the time since the earlier line");
+            between(problems, within, SECOND, DAY, "the time after `within`");
         }
         LogCondition::Field { operator, value, .. } => {
             let sign = operator.value.word();
             match &value.value {
-                Quantity::Text(_) if operator.value.is_order() => problems.push(
+                ComparedValue::Text(_) if operator.value.is_order() => problems.push(
                     Problem::error(value.span, format!("`{sign}` compares numbers, durations and sizes"))
                         .help("write the value without quotes"),
                 ),
-                Quantity::Text(text) if operator.value.is_pattern() => {
+                ComparedValue::Text(text) if operator.value.is_pattern() => {
                     drop(regex(problems, value.span, text))
                 }
-                Quantity::Text(_) => {}
+                ComparedValue::Text(_) => {}
                 _ if operator.value.is_pattern() => problems.push(
                     Problem::error(value.span, format!("`{sign}` takes a regular expression"))
                         .help("put it into quotes"),

@@ -32,7 +32,7 @@ pub fn check(file: &File, catalogue: &Catalogue) -> Vec<Problem> {
             let help = match rule.name {
                 Some(_) => "limits and history are stored by name; use another name".to_string(),
                 None => format!(
-                    "a rule without a name is called after its event; give it another name than \"{}\": `rule \"…\" {{ on … }}`",
+                    "unnamed rules use the name of their event, \"{}\"; add a name: `rule \"…\" {{ on … }}`",
                     shown(&title)
                 ),
             };
@@ -77,7 +77,10 @@ fn one(problems: &mut Problems, rule: &Rule, catalogue: &Catalogue) {
         if name.value.trim().is_empty() {
             problems.push(Problem::error(name.span, format!("{what} needs a name")));
         } else if name.value.chars().count() > LONGEST_NAME {
-            problems.push(Problem::error(name.span, format!("a name has at most {LONGEST_NAME} letters")));
+            problems.push(Problem::error(
+                name.span,
+                format!("a name can have at most {LONGEST_NAME} characters"),
+            ));
         }
     }
     if let Some(filter) = &on.filter {
@@ -87,7 +90,7 @@ fn one(problems: &mut Problems, rule: &Rule, catalogue: &Catalogue) {
         condition::check(problems, &condition.value, None);
     }
     if let Some(unless) = &rule.unless {
-        between(problems, &unless.value, SECOND, MONTH, "the time since the last healing");
+        between(problems, &unless.value, SECOND, MONTH, "the time after `healed within`");
     }
     limits(problems, rule);
     steps(problems, "then", &rule.then.value, catalogue);
@@ -106,7 +109,7 @@ fn limits(problems: &mut Problems, rule: &Rule) {
                     .help("remove the rule, or use a limit of at least 1"),
             );
         }
-        between(problems, &limit.per, SECOND, MONTH, "the time of a limit");
+        between(problems, &limit.per, SECOND, MONTH, "the period of a limit");
         if let Some(first) = scopes.insert(limit.scope.value, limit.scope.span) {
             let scope = limit.scope.value.word();
             problems.push(
@@ -159,7 +162,7 @@ fn verify(problems: &mut Problems, rule: &Rule, catalogue: &Catalogue) {
         return;
     };
     let verify = &verify.value;
-    between(problems, &verify.within, SECOND, DAY, "the time to verify");
+    between(problems, &verify.within, SECOND, DAY, "the time after `verify within`");
     if verify.checks.items.is_empty() {
         problems.push(
             Problem::error(verify.checks.span, "nothing is verified")
@@ -183,7 +186,7 @@ fn unreachable(problems: &mut Problems, file: &File) {
         if let Some(hiding) = earlier.iter().find(|hiding| covers(&hiding.on.value.filter, &on.filter)) {
             problems.push(
                 Problem::error(rule.span, "this rule is never reached")
-                    .related(hiding.span, "this one always acts before it")
+                    .related(hiding.span, "this earlier rule always acts first")
                     .help("rules are tried in order: put the narrower one first"),
             );
         } else if rule.when.is_empty() && rule.unless.is_none() && rule.limits.is_empty() {
@@ -195,8 +198,8 @@ fn unreachable(problems: &mut Problems, file: &File) {
     }
 }
 
-/// Whether every event that matches `narrow` also matches `wide`.
-/// It compares only the text of the conditions, so it can return false by mistake.
+/// Whether every event that matches `narrow` also matches `wide`. Compares only the text of the
+/// conditions, so false negatives are possible.
 fn covers(wide: &Option<Expression>, narrow: &Option<Expression>) -> bool {
     match (wide, narrow) {
         (None, _) => true,

@@ -20,17 +20,17 @@ pub(super) fn check(problems: &mut Problems, objective: &Objective) {
     }
     let namespace = &objective.namespace.value;
     if !is_dns_label(&namespace.value) {
-        let message = format!("no namespace has the name \"{}\"", shown(&namespace.value));
+        let message = format!("\"{}\" is not a valid namespace name", shown(&namespace.value));
         problems.push(Problem::error(namespace.span, message));
     }
     let goal = &objective.goal.value;
     if !(goal.percent.value > 0.0 && goal.percent.value < 100.0) {
-        let message = "the target is more than 0% and less than 100%";
+        let message = "the target must be more than 0% and less than 100%";
         let help = "with 100%, the first failed request would spend the whole error budget";
         problems.push(Problem::error(goal.percent.span, message).help(help));
     }
     if let Some(within) = &goal.within {
-        between(problems, within, 7 * DAY, 90 * DAY, "the time of an objective");
+        between(problems, within, 7 * DAY, 90 * DAY, "the period of an objective");
     }
     for query in [&objective.good, &objective.total].into_iter().flatten() {
         self::query(problems, &query.value);
@@ -41,8 +41,8 @@ pub(super) fn check(problems: &mut Problems, objective: &Objective) {
         _ => None,
     };
     if let Some((span, other)) = missing {
-        let message = format!("this needs `{other}`, too");
-        problems.push(Problem::error(span, message).help("`good` is a part of what `total` counts"));
+        let message = format!("the query `{other}` is missing");
+        problems.push(Problem::error(span, message).help("write both `good` and `total`, or neither"));
     }
 }
 
@@ -52,7 +52,7 @@ fn query(problems: &mut Problems, query: &Text) {
     if let Some(flaw) = flaw {
         problems.push(Problem::error(query.span, flaw));
     } else if !query.value.contains("[$window]") {
-        let help = "write `rate(http_requests_total[$window])`; Petrel looks at several periods";
+        let help = "write `rate(http_requests_total[$window])`; Petrel fills in the period";
         problems.push(Problem::error(query.span, "the query needs `[$window]`").help(help));
     }
 }

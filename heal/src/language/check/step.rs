@@ -3,7 +3,7 @@
 use crate::language::ast::{ANY, Argument, Call, Given, Subject};
 use crate::language::problem::{Problem, Problems, shown};
 use crate::language::span::At;
-use crate::language::{Catalogue, Kind, Parameter, Shape, suggest};
+use crate::language::{ArgumentKind, Catalogue, Parameter, StepSyntax, suggest};
 
 pub(super) fn check(problems: &mut Problems, call: &Call, catalogue: &Catalogue) {
     let name = &call.action;
@@ -48,7 +48,7 @@ pub(super) fn check(problems: &mut Problems, call: &Call, catalogue: &Catalogue)
 
 fn parameter<'a>(
     problems: &mut Problems,
-    shape: &'a Shape,
+    shape: &'a StepSyntax,
     argument: &Argument,
     by_place: &mut impl Iterator<Item = &'a Parameter>,
 ) -> Option<&'a Parameter> {
@@ -82,26 +82,26 @@ fn parameter<'a>(
 
 fn value(problems: &mut Problems, parameter: &Parameter, given: &At<Given>) {
     let wanted = match (&parameter.kind, &given.value) {
-        (Kind::Target(subjects), Given::Subject(subject)) if subjects.contains(subject) => return,
-        (Kind::Target(_), Given::Text(text)) if is_target(text) => return,
-        (Kind::Text, Given::Text(text)) if !text.trim().is_empty() => return,
-        (Kind::Count | Kind::Change, Given::Number(number)) if is_count(*number) => return,
-        (Kind::Change, Given::Change(change)) if is_count(change.abs()) && *change != 0.0 => return,
-        (Kind::Duration, Given::Duration(length)) if !length.is_zero() => return,
-        (Kind::Choice(words), Given::Text(text)) if words.contains(&text.as_str()) => return,
-        (Kind::Switch, Given::Switch(_)) => return,
-        (Kind::Target(subjects), _) => {
+        (ArgumentKind::Target(subjects), Given::Subject(subject)) if subjects.contains(subject) => return,
+        (ArgumentKind::Target(_), Given::Text(text)) if is_target(text) => return,
+        (ArgumentKind::Text, Given::Text(text)) if !text.trim().is_empty() => return,
+        (ArgumentKind::Count | ArgumentKind::Change, Given::Number(number)) if is_count(*number) => return,
+        (ArgumentKind::Change, Given::Change(change)) if is_count(change.abs()) && *change != 0.0 => return,
+        (ArgumentKind::Duration, Given::Duration(length)) if !length.is_zero() => return,
+        (ArgumentKind::Choice(words), Given::Text(text)) if words.contains(&text.as_str()) => return,
+        (ArgumentKind::Switch, Given::Switch(_)) => return,
+        (ArgumentKind::Target(subjects), _) => {
             let words = subjects.iter().map(|subject: &Subject| subject.word());
             let words = suggest::listed(words);
             let or = if words.is_empty() { "" } else { " or " };
             format!("{words}{or}a name in quotes, such as \"deploy/checkout\"")
         }
-        (Kind::Text, _) => "a text in quotes".into(),
-        (Kind::Count, _) => "a whole number".into(),
-        (Kind::Change, _) => "a whole number, or a change such as `+2`".into(),
-        (Kind::Duration, _) => "a duration such as `5m`".into(),
-        (Kind::Choice(words), _) => format!("one of \"{}\"", words.join("\", \"")),
-        (Kind::Switch, _) => "`true` or `false`".into(),
+        (ArgumentKind::Text, _) => "a text in quotes".into(),
+        (ArgumentKind::Count, _) => "a whole number".into(),
+        (ArgumentKind::Change, _) => "a whole number, or a change such as `+2`".into(),
+        (ArgumentKind::Duration, _) => "a duration such as `5m`".into(),
+        (ArgumentKind::Choice(words), _) => format!("one of \"{}\"", words.join("\", \"")),
+        (ArgumentKind::Switch, _) => "`true` or `false`".into(),
     };
     problems.push(Problem::error(given.span, format!("`{}` must be {wanted}", parameter.name)));
 }
@@ -138,7 +138,7 @@ fn bounds(problems: &mut Problems, given: &[(&Parameter, &At<Given>)]) {
     {
         problems.push(Problem::error(max.span, "`max` is below `min`"));
     }
-    for (parameter, change) in given.iter().filter(|(parameter, _)| parameter.kind == Kind::Change) {
+    for (parameter, change) in given.iter().filter(|(parameter, _)| parameter.kind == ArgumentKind::Change) {
         match change.value {
             Given::Change(by) if by > 0.0 && max.is_none() => problems.push(
                 Problem::warning(change.span, format!("`{}` grows with every healing", parameter.name))

@@ -18,9 +18,9 @@ pub(super) fn between(
     what: &str,
 ) {
     let fault = if at.value < least {
-        format!("{what} is at least {}", duration::show(least))
+        format!("{what} must be at least {}", duration::show(least))
     } else if at.value > most {
-        format!("{what} is at most {}", duration::show(most))
+        format!("{what} must be at most {}", duration::show(most))
     } else {
         return;
     };

@@ -7,14 +7,14 @@ use crate::language::ast::{
     runbook::{Part, Term},
 };
 use crate::language::{duration, operation};
-use ledger::Operation;
+use ledger::FormulaOperation;
 
 /// Returns the operator precedence of a formula. Parts with a lower precedence need parentheses.
 fn strength(part: &Part) -> u8 {
     match part {
         Part::Not(inner) => {
             if is_in(inner) {
-                operation::strength(Operation::In)
+                operation::strength(FormulaOperation::In)
             } else {
                 operation::NOT
             }
@@ -26,7 +26,7 @@ fn strength(part: &Part) -> u8 {
 
 /// Whether the formula has the form `a in b`. Its negation is written as `a not in b`.
 fn is_in(term: &Term) -> bool {
-    matches!(term.value, Part::Operation(_, Operation::In, _))
+    matches!(term.value, Part::Operation(_, FormulaOperation::In, _))
 }
 
 pub(super) fn line(term: &Term) -> String {
@@ -75,7 +75,9 @@ fn write(out: &mut String, term: &Term, least: u8) {
             out.push_str(" }");
         }
         Part::Not(inner) => match &inner.value {
-            Part::Operation(left, Operation::In, right) => binary(out, left, "not in", right, Operation::In),
+            Part::Operation(left, FormulaOperation::In, right) => {
+                binary(out, left, "not in", right, FormulaOperation::In)
+            }
             _ => {
                 out.push_str("not ");
                 write(out, inner, operation::NOT);
@@ -91,7 +93,7 @@ fn write(out: &mut String, term: &Term, least: u8) {
     }
 }
 
-fn binary(out: &mut String, left: &Term, word: &str, right: &Term, which: Operation) {
+fn binary(out: &mut String, left: &Term, word: &str, right: &Term, which: FormulaOperation) {
     let own = operation::strength(which);
     // Comparisons cannot be chained, so a comparison inside another one needs parentheses.
     write(out, left, if operation::compares(which) { own + 1 } else { own });
@@ -117,8 +119,9 @@ pub(super) fn fits(line: &str, depth: usize) -> bool {
     INDENT.len() * depth + line.chars().count() <= WIDTH
 }
 
-/// Prints a formula between the texts `before` and `after`. Uses several lines if one is too short.
-/// `depth` is the indentation of the first line, which the caller has already printed.
+/// Prints a formula between the texts `before` and `after`. Uses several lines if the formula does
+/// not fit on one. `depth` is the indentation of the first line, which the caller has already
+/// printed.
 pub(super) fn fitted(before: &str, term: &Term, after: &str, depth: usize) -> String {
     let whole = format!("{before}{}{after}", line(term));
     if fits(&whole, depth) {
@@ -134,7 +137,7 @@ pub(super) fn fitted(before: &str, term: &Term, after: &str, depth: usize) -> St
         Part::Call(name, arguments) => {
             brackets(&format!("{before}{}(", name.value), &unnamed(arguments), &format!("){after}"), depth)
         }
-        Part::Operation(left, joint @ (Operation::And | Operation::Or), right)
+        Part::Operation(left, joint @ (FormulaOperation::And | FormulaOperation::Or), right)
             if strength(&left.value) >= operation::strength(*joint)
                 && strength(&right.value) > operation::strength(*joint) =>
         {

@@ -1,14 +1,14 @@
 //! Prints what all parts of a rule file have in common: indentation, comments and texts in quotes.
 
-use crate::language::ast::Line;
+use crate::language::ast::Trivia;
 
 /// Maximum line length in characters. Longer lists get one line per item.
 pub(super) const WIDTH: usize = 100;
 pub(super) const INDENT: &str = "  ";
 
-pub(super) fn lines(out: &mut String, lines: &[Line], depth: usize) {
+pub(super) fn lines(out: &mut String, lines: &[Trivia], depth: usize) {
     for line in lines {
-        if let Line::Comment(comment) = line {
+        if let Trivia::Comment(comment) = line {
             out.push_str(&INDENT.repeat(depth));
             out.push_str(comment);
         }

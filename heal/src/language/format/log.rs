@@ -2,7 +2,7 @@
 
 use super::layout::{lines, text};
 use super::rule::{attribute, clause, filter, texts};
-use crate::language::ast::{Log, LogCondition, LogReport, Quantity};
+use crate::language::ast::{ComparedValue, Log, LogCondition, LogReport};
 use crate::language::{duration, size};
 
 /// Prints a log rule without its closing brace.
@@ -28,10 +28,10 @@ fn condition(condition: &LogCondition) -> String {
     match condition {
         LogCondition::Field { field, operator, value } => {
             let value = match &value.value {
-                Quantity::Number(number) => number.to_string(),
-                Quantity::Text(value) => text(value),
-                Quantity::Duration(value) => duration::show(*value),
-                Quantity::Size(bytes) => size::show(*bytes),
+                ComparedValue::Number(number) => number.to_string(),
+                ComparedValue::Text(value) => text(value),
+                ComparedValue::Duration(value) => duration::show(*value),
+                ComparedValue::Size(bytes) => size::show(*bytes),
             };
             format!("{} {} {value}", attribute(field), operator.value.word())
         }

@@ -148,8 +148,8 @@ fn arguments(open: &str, items: &[(String, Term)], close: &str, depth: usize) ->
     if fits(&whole, depth) { whole } else { brackets(open, items, close, depth) }
 }
 
-/// Prints several formulas, each with a keyword before it.
-/// If one line is too short, each formula after the first gets its own line.
+/// Prints several formulas, each with a keyword before it. If they do not fit on one line, each
+/// formula gets its own line.
 fn sentence(head: &str, parts: &[(&str, Option<&Term>)], depth: usize) -> String {
     let parts = parts.iter().filter_map(|(keyword, term)| Some((*keyword, (*term)?)));
     let parts: Vec<(&str, &Term)> = parts.collect();

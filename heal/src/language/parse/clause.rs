@@ -6,7 +6,7 @@ use super::expression::expression;
 use super::input::*;
 use super::list::list;
 use super::step::step;
-use crate::language::ast::{Commented, Condition, Limit, List, On, Origin, Rule, Scope, Step, Verify};
+use crate::language::ast::{Commented, Condition, Limit, LimitScope, List, On, Origin, Rule, Step, Verify};
 use crate::language::lex::TokenKind;
 use crate::language::problem::Problem;
 use crate::language::span::At;
@@ -44,7 +44,7 @@ pub(super) fn rule(input: &mut Input<'_>) -> Parsed<Block<Rule>> {
         return Ok(None);
     }
     let missing = |what: &str, help: &str| {
-        Failure::from(Problem::error(header, format!("this rule has no `{what}`")).help(help))
+        SyntaxError::from(Problem::error(header, format!("this rule has no `{what}`")).help(help))
     };
     let (on, then) = match (parts.on, parts.then) {
         (None, _) => {
@@ -100,9 +100,9 @@ fn clause(input: &mut Input<'_>, parts: &mut RuleClauses, short: bool) -> Parsed
     };
     if twice {
         let why = if keyword == "on" && short {
-            "the short form has it before the brace"
+            "this rule already has `on` before its opening brace"
         } else {
-            "a rule has it only once"
+            "a rule can have this clause only once"
         };
         return Err(Problem::error(token.span, format!("`{keyword}` is written twice")).help(why).into());
     }
@@ -177,10 +177,10 @@ fn on(input: &mut Input<'_>) -> Parsed<On> {
 /// Parses `limit 3 per 1h per workload`.
 fn limit(input: &mut Input<'_>) -> Parsed<Limit> {
     word("limit").parse_next(input)?;
-    let count = whole("how often, as a whole number").parse_next(input)?;
+    let count = whole("a whole number of healings").parse_next(input)?;
     word("per").parse_next(input)?;
     let per = duration(input)?;
     word("per").parse_next(input)?;
-    let scope = closed(input, "what it is counted for", Scope::ALL, Scope::word)?;
+    let scope = closed(input, "the scope of the limit", LimitScope::ALL, LimitScope::word)?;
     Ok(Limit { count, per, scope })
 }

@@ -1,7 +1,7 @@
 //! Parses clauses in braces, as in log rules, inspections and objectives.
 
 use super::{comment::without_last_blank, input::*};
-use crate::language::ast::{Commented, Line};
+use crate::language::ast::{Commented, Trivia};
 use crate::language::lex::TokenKind;
 use crate::language::span::Span;
 
@@ -13,7 +13,7 @@ pub(super) fn clauses<'t>(
     opened: Span,
     words: &[&str],
     mut clause: impl FnMut(&mut Input<'t>) -> Parsed<()>,
-) -> Parsed<Vec<Line>> {
+) -> Parsed<Vec<Trivia>> {
     while !at_sign(input, "}") {
         if peek(input).kind == TokenKind::End || begins_rule(input) {
             return Err(unclosed(input, "{", "}", opened));

@@ -1,7 +1,7 @@
 //! Attaches comments to the values that they belong to.
 
 use super::input::*;
-use crate::language::ast::{Commented, Line};
+use crate::language::ast::{Commented, Trivia};
 use crate::language::lex::Token;
 use crate::language::span::Span;
 
@@ -18,28 +18,28 @@ pub(super) fn commented_around<T>(input: &Input<'_>, start: usize, value: T, lis
     let header = tokens.iter().take_while(|token| token.span.start <= list.start).count();
     let behind = tokens.iter().position(|token| token.span.end >= list.end).unwrap_or(header);
     let (mut before, after) = comments(&tokens[..header]);
-    before.extend(after.map(Line::Comment));
+    before.extend(after.map(Trivia::Comment));
     let (more, after) = comments(&tokens[behind..]);
     // Skip the comments before the closing bracket, because they belong to the list.
     before.extend(more.into_iter().skip(tokens[behind].before.len()));
     Commented { before, value, after }
 }
 
-pub(super) fn comments(tokens: &[Token<'_>]) -> (Vec<Line>, Option<String>) {
+pub(super) fn comments(tokens: &[Token<'_>]) -> (Vec<Trivia>, Option<String>) {
     let Some((first, rest)) = tokens.split_first() else { return (Vec::new(), None) };
     let mut before = first.before.clone();
     let mut after = first.after.clone();
     for token in rest {
-        before.extend(after.take().map(Line::Comment));
-        before.extend(token.before.iter().filter(|line| **line != Line::Blank).cloned());
+        before.extend(after.take().map(Trivia::Comment));
+        before.extend(token.before.iter().filter(|line| **line != Trivia::Blank).cloned());
         after.clone_from(&token.after);
     }
     (before, after)
 }
 
-pub(super) fn without_last_blank(lines: &[Line]) -> Vec<Line> {
+pub(super) fn without_last_blank(lines: &[Trivia]) -> Vec<Trivia> {
     match lines.split_last() {
-        Some((Line::Blank, rest)) => rest.to_vec(),
+        Some((Trivia::Blank, rest)) => rest.to_vec(),
         _ => lines.to_vec(),
     }
 }
@@ -55,7 +55,7 @@ pub(super) fn block<'t, T>(
     // Include the comments at the opening bracket.
     let header = index(input) + usize::from(at_sign(input, open));
     let (mut before, after) = comments(&input.state.tokens[start..header]);
-    before.extend(after.map(Line::Comment));
+    before.extend(after.map(Trivia::Comment));
     let value = inner(input)?;
     let after = input.state.tokens[index(input) - 1].after.clone();
     Ok(Commented { before, value, after })

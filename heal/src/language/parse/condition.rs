@@ -117,7 +117,7 @@ fn log(input: &mut Input<'_>) -> Parsed<Condition> {
 fn status(input: &mut Input<'_>) -> Parsed<Condition> {
     next(input);
     sign("(").parse_next(input)?;
-    let subject = closed(input, "what has the condition", Subject::ALL, Subject::word)?;
+    let subject = closed(input, "the object to check", Subject::ALL, Subject::word)?;
     sign(",").parse_next(input)?;
     let name = text("the condition's type in quotes").parse_next(input)?;
     sign(")").parse_next(input)?;

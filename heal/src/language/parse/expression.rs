@@ -89,7 +89,7 @@ pub(super) fn attribute(input: &mut Input<'_>) -> Parsed<Attribute> {
         None
     };
     if at_sign(input, ".") || at_sign(input, "-") {
-        let problem = "names with other characters than letters, digits and `_` need brackets";
+        let problem = "use brackets if a name has characters other than letters, digits and `_`";
         return wrong(peek(input).span, problem, format!("write {}[\"…\"]", name.value));
     }
     Ok(Attribute { name, key })

@@ -7,7 +7,7 @@ use super::inspection::inspection;
 use super::log::log;
 use super::objective::objective;
 use super::runbook::runbook;
-use crate::language::ast::{Commented, File, Line};
+use crate::language::ast::{Commented, File, Trivia};
 use crate::language::lex::TokenKind;
 
 pub(super) fn file(input: &mut Input<'_>) -> File {
@@ -42,7 +42,7 @@ fn item<'t, T>(input: &mut Input<'t>, parse: fn(&mut Input<'t>) -> Parsed<Block<
     match parse(input) {
         Ok(Some((value, header))) => {
             let (mut before, header_after) = comments(&input.state.tokens[start..header]);
-            before.extend(header_after.map(Line::Comment));
+            before.extend(header_after.map(Trivia::Comment));
             let after = input.state.tokens[index(input) - 1].after.clone();
             Some(Commented { before, value, after })
         }

@@ -9,7 +9,7 @@ use crate::language::lex::TokenKind;
 use crate::language::operation;
 use crate::language::problem::{Problem, shown};
 use crate::language::span::{At, Span};
-use ledger::Operation;
+use ledger::FormulaOperation;
 use winnow::Parser;
 
 /// Maximum number of parts in a formula. This also limits the depth of its syntax tree.
@@ -22,13 +22,13 @@ pub(super) fn formula(input: &mut Input<'_>) -> Parsed<Term> {
 
 /// Parses a formula. `not` has a higher precedence than `and`, and `and` a higher one than `or`.
 fn term(input: &mut Input<'_>) -> Parsed<Term> {
-    chain(input, &[Operation::Or], |input| chain(input, &[Operation::And], negation))
+    chain(input, &[FormulaOperation::Or], |input| chain(input, &[FormulaOperation::And], negation))
 }
 
 /// Parses operands with one of these operators between them.
 fn chain<'t>(
     input: &mut Input<'t>,
-    operators: &[Operation],
+    operators: &[FormulaOperation],
     operand: impl Fn(&mut Input<'t>) -> Parsed<Term>,
 ) -> Parsed<Term> {
     let mut left = operand(input)?;
@@ -40,14 +40,14 @@ fn chain<'t>(
     Ok(left)
 }
 
-fn operator_here(input: &Input<'_>) -> Option<Operation> {
+fn operator_here(input: &Input<'_>) -> Option<FormulaOperation> {
     match peek(input).kind {
         TokenKind::Word(word) | TokenKind::Sign(word) => operation::from_word(word),
         _ => None,
     }
 }
 
-fn joined(left: Term, operator: Operation, right: Term) -> Term {
+fn joined(left: Term, operator: FormulaOperation, right: Term) -> Term {
     let span = left.span.to(right.span);
     At::new(Part::Operation(Box::new(left), operator, Box::new(right)), span)
 }
@@ -66,7 +66,7 @@ fn comparison(input: &mut Input<'_>) -> Parsed<Term> {
     let left = sum(input)?;
     if take_word(input, "not") {
         word("in").parse_next(input)?;
-        let inner = joined(left, Operation::In, sum(input)?);
+        let inner = joined(left, FormulaOperation::In, sum(input)?);
         let span = inner.span;
         return Ok(At::new(Part::Not(Box::new(inner)), span));
     }
@@ -81,14 +81,14 @@ fn comparison(input: &mut Input<'_>) -> Parsed<Term> {
     next(input);
     let compared = joined(left, operator, sum(input)?);
     if compares(input).is_some() {
-        let problem = Problem::error(peek(input).span, "a comparison has two sides");
+        let problem = Problem::error(peek(input).span, "comparisons cannot be chained");
         return Err(problem.help("join two comparisons with `and`").into());
     }
     Ok(compared)
 }
 
 fn sum(input: &mut Input<'_>) -> Parsed<Term> {
-    chain(input, &[Operation::Plus, Operation::Minus], path)
+    chain(input, &[FormulaOperation::Plus, FormulaOperation::Minus], path)
 }
 
 /// Parses a value and the fields after it, such as `now(pool).status.nodeIds[0]`.

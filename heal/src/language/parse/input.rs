@@ -14,10 +14,10 @@ use winnow::token::any;
 /// The keywords of clauses in healing rules.
 pub(super) const CLAUSES: [&str; 7] = ["on", "when", "unless", "limit", "then", "verify", "else"];
 
-pub(super) type Input<'t> = Stateful<TokenSlice<'t, Token<'t>>, State<'t>>;
+pub(super) type Input<'t> = Stateful<TokenSlice<'t, Token<'t>>, ParserState<'t>>;
 
 #[derive(Debug)]
-pub(super) struct State<'t> {
+pub(super) struct ParserState<'t> {
     pub tokens: &'t [Token<'t>],
     pub problems: Problems,
     /// The current nesting depth of parentheses and `not`.
@@ -27,27 +27,27 @@ pub(super) struct State<'t> {
 }
 
 /// The error of a parser. `None` if the lexer has already reported the error.
-pub(super) struct Failure(pub Option<Box<Problem>>);
+pub(super) struct SyntaxError(pub Option<Box<Problem>>);
 
-impl From<Problem> for Failure {
-    fn from(problem: Problem) -> Failure {
-        Failure(Some(Box::new(problem)))
+impl From<Problem> for SyntaxError {
+    fn from(problem: Problem) -> SyntaxError {
+        SyntaxError(Some(Box::new(problem)))
     }
 }
 
-impl<'t> ParserError<Input<'t>> for Failure {
-    type Inner = Failure;
+impl<'t> ParserError<Input<'t>> for SyntaxError {
+    type Inner = SyntaxError;
 
-    fn from_input(input: &Input<'t>) -> Failure {
+    fn from_input(input: &Input<'t>) -> SyntaxError {
         expected(input, "something else")
     }
 
-    fn into_inner(self) -> Result<Failure, Failure> {
+    fn into_inner(self) -> Result<SyntaxError, SyntaxError> {
         Ok(self)
     }
 }
 
-pub(super) type Parsed<T> = Result<T, Failure>;
+pub(super) type Parsed<T> = Result<T, SyntaxError>;
 
 /// A top-level item, such as a rule, with the number of tokens up to its opening brace.
 /// `None` if the item has errors that were already reported.
@@ -68,7 +68,7 @@ pub(super) fn index(input: &Input<'_>) -> usize {
 pub(super) fn next<'t>(input: &mut Input<'t>) -> &'t Token<'t> {
     let token = peek(input);
     if token.kind != TokenKind::End {
-        let _ = any::<_, Failure>.parse_next(input);
+        let _ = any::<_, SyntaxError>.parse_next(input);
     }
     token
 }
@@ -80,10 +80,10 @@ pub(super) fn last_span(input: &Input<'_>) -> Span {
 
 /// Creates the error "expected …, found …" at the next token.
 /// If that token is on another line, the error points to the end of the previous token.
-pub(super) fn expected(input: &Input<'_>, what: &str) -> Failure {
+pub(super) fn expected(input: &Input<'_>, what: &str) -> SyntaxError {
     let token = peek(input);
     if token.kind == TokenKind::Bad {
-        return Failure(None);
+        return SyntaxError(None);
     }
     let new_line = token.indent.is_some() || token.kind == TokenKind::End;
     let problem = if new_line && index(input) > 0 {
@@ -97,7 +97,7 @@ pub(super) fn expected(input: &Input<'_>, what: &str) -> Failure {
 }
 
 /// Like [`expected`], but also suggests the word that was probably meant.
-pub(super) fn expected_word(input: &Input<'_>, what: &str, words: &[&str]) -> Failure {
+pub(super) fn expected_word(input: &Input<'_>, what: &str, words: &[&str]) -> SyntaxError {
     let token = peek(input);
     if let TokenKind::Word(word) = token.kind
         && let Some(meant) = suggest::nearest(word, words.iter().copied())
@@ -113,8 +113,8 @@ pub(super) fn wrong<T>(span: Span, problem: impl Into<String>, help: impl Into<S
     Err(Problem::error(span, problem).help(help).into())
 }
 
-pub(super) fn helped(Failure(problem): Failure, help: impl Into<String>) -> Failure {
-    Failure(problem.map(|problem| Box::new(problem.help(help))))
+pub(super) fn helped(SyntaxError(problem): SyntaxError, help: impl Into<String>) -> SyntaxError {
+    SyntaxError(problem.map(|problem| Box::new(problem.help(help))))
 }
 
 pub(super) fn at_word(input: &Input<'_>, word: &str) -> bool {
@@ -124,12 +124,12 @@ pub(super) fn at_word(input: &Input<'_>, word: &str) -> bool {
 pub(super) fn at_sign(input: &Input<'_>, sign: &str) -> bool {
     matches!(peek(input).kind, TokenKind::Sign(here) if here == sign)
 }
-/// Consumes the next token if it is this word. Returns whether it was.
+/// Consumes the next token and returns `true` if it is this word.
 pub(super) fn take_word(input: &mut Input<'_>, word: &str) -> bool {
     at_word(input, word) && next(input).kind != TokenKind::End
 }
 
-/// Consumes the next token if it is this sign. Returns whether it was.
+/// Consumes the next token and returns `true` if it is this sign.
 pub(super) fn take_sign(input: &mut Input<'_>, sign: &str) -> bool {
     at_sign(input, sign) && next(input).kind != TokenKind::End
 }
@@ -138,7 +138,7 @@ pub(super) fn take_sign(input: &mut Input<'_>, sign: &str) -> bool {
 pub(super) fn after<'t, T>(
     input: &mut Input<'t>,
     words: &[&'static str],
-    mut inner: impl Parser<Input<'t>, T, Failure>,
+    mut inner: impl Parser<Input<'t>, T, SyntaxError>,
 ) -> Parsed<Option<T>> {
     if !at_word(input, words[0]) {
         return Ok(None);
@@ -157,7 +157,7 @@ pub(super) fn keyword<'t>(input: &mut Input<'t>, what: &str, words: &[&str]) -> 
     }
 }
 
-pub(super) fn word<'t>(wanted: &'static str) -> impl Parser<Input<'t>, Span, Failure> {
+pub(super) fn word<'t>(wanted: &'static str) -> impl Parser<Input<'t>, Span, SyntaxError> {
     move |input: &mut Input<'t>| {
         if at_word(input, wanted) {
             return Ok(next(input).span);
@@ -166,7 +166,7 @@ pub(super) fn word<'t>(wanted: &'static str) -> impl Parser<Input<'t>, Span, Fai
     }
 }
 
-pub(super) fn sign<'t>(wanted: &'static str) -> impl Parser<Input<'t>, Span, Failure> {
+pub(super) fn sign<'t>(wanted: &'static str) -> impl Parser<Input<'t>, Span, SyntaxError> {
     move |input: &mut Input<'t>| {
         if at_sign(input, wanted) {
             Ok(next(input).span)
@@ -177,7 +177,7 @@ pub(super) fn sign<'t>(wanted: &'static str) -> impl Parser<Input<'t>, Span, Fai
 }
 
 /// Parses any word. `what` describes the word in error messages.
-pub(super) fn any_word<'t>(what: &'static str) -> impl Parser<Input<'t>, Text, Failure> {
+pub(super) fn any_word<'t>(what: &'static str) -> impl Parser<Input<'t>, Text, SyntaxError> {
     move |input: &mut Input<'t>| match peek(input).kind {
         TokenKind::Word(word) => Ok(At::new(word.to_string(), next(input).span)),
         _ => Err(expected(input, what)),
@@ -185,7 +185,7 @@ pub(super) fn any_word<'t>(what: &'static str) -> impl Parser<Input<'t>, Text, F
 }
 
 /// Parses a text in quotes. `what` describes the text in error messages.
-pub(super) fn text<'t>(what: &'static str) -> impl Parser<Input<'t>, Text, Failure> {
+pub(super) fn text<'t>(what: &'static str) -> impl Parser<Input<'t>, Text, SyntaxError> {
     move |input: &mut Input<'t>| match &peek(input).kind {
         TokenKind::Text(text) => Ok(At::new(text.clone(), next(input).span)),
         TokenKind::Word(word) => {
@@ -207,7 +207,7 @@ pub(super) fn duration(input: &mut Input<'_>) -> Parsed<At<Duration>> {
 }
 
 /// Parses a whole number. `what` describes the number in error messages.
-pub(super) fn whole<'t>(what: &'static str) -> impl Parser<Input<'t>, At<u32>, Failure> {
+pub(super) fn whole<'t>(what: &'static str) -> impl Parser<Input<'t>, At<u32>, SyntaxError> {
     move |input: &mut Input<'t>| match peek(input).kind {
         TokenKind::Number(number) if number.fract() == 0.0 && number <= f64::from(u32::MAX) => {
             Ok(At::new(number as u32, next(input).span))
@@ -272,8 +272,8 @@ pub(super) fn deeper<'t, T>(
     result
 }
 
-/// Whether a top-level item begins here, such as `rule "…"` or `log "…"`.
-/// `on …` begins one only if it is not indented.
+/// Whether a top-level item begins here, such as `rule "…"` or `log "…"`. `on …` counts only if it
+/// is not indented.
 pub(super) fn begins_rule(input: &Input<'_>) -> bool {
     let token = peek(input);
     match token.kind {
@@ -309,12 +309,14 @@ pub(super) fn is_named(input: &Input<'_>) -> bool {
     matches!(peek(input).kind, TokenKind::Word(_)) && behind == Some(&TokenKind::Sign(":"))
 }
 
-pub(super) fn unclosed(input: &Input<'_>, open: &str, close: &str, opened: Span) -> Failure {
-    let Failure(problem) = expected(input, &format!("`{close}`"));
-    Failure(problem.map(|problem| Box::new(problem.related(opened, format!("this `{open}` is not closed")))))
+pub(super) fn unclosed(input: &Input<'_>, open: &str, close: &str, opened: Span) -> SyntaxError {
+    let SyntaxError(problem) = expected(input, &format!("`{close}`"));
+    SyntaxError(
+        problem.map(|problem| Box::new(problem.related(opened, format!("this `{open}` is not closed")))),
+    )
 }
 
-pub(super) fn report(input: &mut Input<'_>, Failure(problem): Failure) {
+pub(super) fn report(input: &mut Input<'_>, SyntaxError(problem): SyntaxError) {
     if let Some(problem) = problem {
         input.state.problems.push(*problem);
     }

@@ -42,7 +42,7 @@ fn check(input: &mut Input<'_>) -> Parsed<InspectionCheck> {
     if condition::begins(input) {
         let condition = Box::new(condition(input)?);
         let nodes = after(input, &["on"], text("the name of a node in quotes"))?;
-        let meaning = text("what it means if this does not hold, in quotes");
+        let meaning = text("the title of the finding in quotes");
         let otherwise = after(input, &["else"], meaning)?;
         return Ok(InspectionCheck::Holds { condition, nodes, otherwise });
     }

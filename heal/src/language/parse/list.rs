@@ -84,7 +84,8 @@ fn ends_list(input: &Input<'_>, close: &str) -> bool {
         || matches!(token.kind, TokenKind::Sign(sign) if rank(sign) > rank(close))
 }
 
-/// Returns the rank of a closing bracket. It also closes open brackets of lower ranks.
+/// Returns the rank of a closing bracket. In error recovery, a bracket also closes all open
+/// brackets of a lower rank.
 fn rank(sign: &str) -> u8 {
     match sign {
         ")" => 1,

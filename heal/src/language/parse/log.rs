@@ -4,7 +4,7 @@ use super::clauses::{clauses, once};
 use super::comment::commented;
 use super::expression::{attribute, expression};
 use super::input::*;
-use crate::language::ast::{Log, LogCondition, LogReport, Quantity};
+use crate::language::ast::{ComparedValue, Log, LogCondition, LogReport};
 use crate::language::lex::TokenKind;
 use crate::language::problem::{Problem, shown};
 use crate::language::span::At;
@@ -101,12 +101,12 @@ fn condition(input: &mut Input<'_>) -> Parsed<LogCondition> {
     let operator = operator(input)?;
     let start = peek(input).span;
     let value = match &peek(input).kind {
-        TokenKind::Text(text) => Quantity::Text(text.clone()),
-        TokenKind::Duration(duration) => Quantity::Duration(*duration),
-        TokenKind::Size(bytes) => Quantity::Size(*bytes),
+        TokenKind::Text(text) => ComparedValue::Text(text.clone()),
+        TokenKind::Duration(duration) => ComparedValue::Duration(*duration),
+        TokenKind::Size(bytes) => ComparedValue::Size(*bytes),
         TokenKind::Number(_) | TokenKind::Sign("+" | "-") => {
             let number = number(input)?;
-            let value = At::new(Quantity::Number(number.value), number.span);
+            let value = At::new(ComparedValue::Number(number.value), number.span);
             return Ok(LogCondition::Field { field, operator, value });
         }
         TokenKind::Word(word) => {

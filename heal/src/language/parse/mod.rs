@@ -24,7 +24,7 @@ use super::ast::File;
 use super::lex::{lex, turns_direction};
 use super::problem::{Problem, Problems};
 use super::span::Span;
-use input::State;
+use input::ParserState;
 use winnow::stream::{Stateful, TokenSlice};
 
 /// Parses a file. Returns everything without syntax errors, and a list of all errors.
@@ -41,7 +41,7 @@ pub fn parse(source: &str) -> (File, Vec<Problem>) {
     }
     hidden(source, &mut problems);
     let tokens = lex(source, &mut problems);
-    let state = State { tokens: &tokens, problems, depth: 0, parts: 0 };
+    let state = ParserState { tokens: &tokens, problems, depth: 0, parts: 0 };
     let mut input = Stateful { input: TokenSlice::new(&tokens), state };
     let file = file::file(&mut input);
     let mut problems = input.state.problems.0;
@@ -49,8 +49,8 @@ pub fn parse(source: &str) -> (File, Vec<Problem>) {
     (file, problems)
 }
 
-/// Reports invisible characters that change the text direction.
-/// With them, a rule could do something else than it seems to.
+/// Reports invisible characters that change the text direction. They could make a rule look
+/// different from what it does.
 fn hidden(source: &str, problems: &mut Problems) {
     for (start, letter) in source.char_indices().filter(|(_, letter)| turns_direction(*letter)) {
         let span = Span { start, end: start + letter.len_utf8() };

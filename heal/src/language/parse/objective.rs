@@ -35,7 +35,7 @@ pub(super) fn objective(input: &mut Input<'_>) -> Parsed<Block<Objective>> {
         return Ok(None);
     }
     let missing = |what: &str, help: &str| {
-        Failure::from(Problem::error(span, format!("this objective has no `{what}`")).help(help))
+        SyntaxError::from(Problem::error(span, format!("this objective has no `{what}`")).help(help))
     };
     let ObjectiveClauses { workload, namespace, clusters, goal, good, total } = parts;
     let workload = workload

@@ -60,7 +60,7 @@ fn steps(input: &mut Input<'_>, then: &mut Option<Commented<List<Statement>>>) -
     let start = index(input);
     let keyword = next(input).span;
     if then.is_some() {
-        return wrong(keyword, "`then` is written twice", "a runbook has it only once");
+        return wrong(keyword, "`then` is written twice", "put all steps into one `then`");
     }
     *then = Some(block(input, start, "[", |input| statements(input, "[", "]"))?);
     Ok(())
@@ -86,7 +86,7 @@ fn clause(input: &mut Input<'_>) -> Parsed<Clause> {
         "let" => Clause::Let(name(input)?, formula(input)?),
         "when" => {
             let condition = formula(input)?;
-            let why = text("why it is not possible, in quotes");
+            let why = text("an error message in quotes");
             Clause::When(condition, after(input, &["else"], why)?)
         }
         "risk" => {
@@ -118,7 +118,7 @@ fn name(input: &mut Input<'_>) -> Parsed<Text> {
 /// Parses the type of a parameter, such as `count(1, 10)`.
 fn accepts(input: &mut Input<'_>) -> Parsed<At<Accepts>> {
     const KINDS: [&str; 5] = ["text", "switch", "count", "duration", "choice"];
-    let (kind, start) = keyword(input, "what the parameter takes", &KINDS)?;
+    let (kind, start) = keyword(input, "the type of the parameter", &KINDS)?;
     let accepts = match kind {
         "text" => Accepts::Text,
         "switch" => Accepts::Switch,
@@ -135,7 +135,7 @@ fn accepts(input: &mut Input<'_>) -> Parsed<At<Accepts>> {
 /// Parses a range, such as `(1, 10)`.
 fn range<'t, T>(
     input: &mut Input<'t>,
-    mut end: impl Parser<Input<'t>, At<T>, Failure>,
+    mut end: impl Parser<Input<'t>, At<T>, SyntaxError>,
 ) -> Parsed<RangeInclusive<T>> {
     sign("(").parse_next(input)?;
     let least = end.parse_next(input)?.value;

@@ -55,8 +55,8 @@ fn given(input: &mut Input<'_>) -> Parsed<At<Given>> {
         TokenKind::Word(word) => match Subject::from_word(word) {
             Some(subject) => At::new(Given::Subject(subject), next(input).span),
             None => {
-                let Failure(problem) = expected_word(input, "a value", &["workload", "pod", "node"]);
-                return Err(Failure(problem.map(|problem| {
+                let SyntaxError(problem) = expected_word(input, "a value", &["workload", "pod", "node"]);
+                return Err(SyntaxError(problem.map(|problem| {
                     let help = format!("{} (texts need quotes)", problem.help);
                     Box::new(problem.help(help))
                 })));

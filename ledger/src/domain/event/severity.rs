@@ -51,7 +51,7 @@ impl TryFrom<u8> for Severity {
     type Error = String;
 
     fn try_from(number: u8) -> Result<Severity, String> {
-        Severity::new(number).ok_or_else(|| format!("severity is 1 to 5, not {number}"))
+        Severity::new(number).ok_or_else(|| format!("severity must be 1 to 5, not {number}"))
     }
 }
 

@@ -20,7 +20,7 @@ pub fn has_placeholder(body: &Value) -> bool {
     }
 }
 
-/// Adds the reads that the placeholders in `body` need.
+/// Collects the external values ("reads") that the placeholders in `body` need.
 pub fn placeholders(body: &Value, reads: &mut BTreeSet<Read>) {
     // Ignore errors here, because `filled` reports invalid placeholders.
     let _ = replaced(body, &mut |formula| {
@@ -38,7 +38,7 @@ pub fn filled(body: &Value, live: &LiveValues) -> Result<Value, String> {
     })
 }
 
-/// Replaces reads whose values are known, and keeps the others. Refuses a value that looks like a
+/// Fills in the external values ("reads") that are already known. Refuses a value that looks like a
 /// placeholder, because `filled` would evaluate it later.
 pub fn with_known(body: &Value, known: &LiveValues) -> Result<Value, String> {
     replaced(body, &mut |formula| match formula.with_known(known)? {

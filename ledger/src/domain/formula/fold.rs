@@ -1,7 +1,7 @@
 //! Simplifies formulas: replaces names and reads by their values, and computes constant parts.
 
 use super::operate::{call, field, operate, truth};
-use super::{Formula, LiveValues, Meaning, Operation, Read};
+use super::{Formula, FormulaOperation, LiveValues, Meaning, Read};
 use crate::ObjectRef;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -17,12 +17,12 @@ struct Bindings<'a> {
 
 impl Formula {
     /// Replaces names, and computes the parts that do not depend on the cluster. Errors are
-    /// readable.
+    /// messages for users.
     pub fn fold(&self, names: &dyn Fn(&str) -> Option<Meaning>) -> Result<Formula, String> {
         self.reduce(Bindings { names, live: &LiveValues::new(), is_complete: false })
     }
 
-    /// Replaces reads whose values are known, and keeps the others. Call `fold` first.
+    /// Fills in the external values ("reads") that are already known. Call `fold` first.
     pub fn with_known(&self, live: &LiveValues) -> Result<Formula, String> {
         self.reduce(Bindings { names: &|_| None, live, is_complete: false })
     }
@@ -36,7 +36,7 @@ impl Formula {
         }
     }
 
-    /// Adds the reads that the formula needs to `reads`.
+    /// Collects in `reads` the external values that the formula needs.
     pub fn reads(&self, reads: &mut BTreeSet<Read>) {
         match self {
             Formula::Value(_) | Formula::Secret(_) | Formula::Name(_) => {}
@@ -101,8 +101,8 @@ impl Formula {
                 let first = left.reduce(known)?;
                 // The left side already decides the result of `and` or `or`.
                 match (&first, operation) {
-                    (Formula::Value(Value::Bool(false)), Operation::And)
-                    | (Formula::Value(Value::Bool(true)), Operation::Or) => return Ok(first),
+                    (Formula::Value(Value::Bool(false)), FormulaOperation::And)
+                    | (Formula::Value(Value::Bool(true)), FormulaOperation::Or) => return Ok(first),
                     _ => {}
                 }
                 match (first, right.reduce(known)?) {

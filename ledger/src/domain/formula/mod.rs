@@ -25,14 +25,14 @@ pub enum Formula {
     Secret(Value),
     /// A parameter, a `let`, the target, or the item of a `for each`.
     Name(String),
-    /// A field, written as `a.b`, `a["b"]` or `a[0]`. A missing field is null. Comparing null with
-    /// `==` and `!=` works, `<` and similar are false, and calculating with it fails. In a list, a
-    /// text selects the item with this `name` or `type`.
+    /// A field, written as `a.b`, `a["b"]` or `a[0]`. A missing field is null. Null supports `==`
+    /// and `!=`. Other comparisons with null are false, and arithmetic fails. In a list, a text
+    /// index selects the item with this `name` or `type`.
     Field(Box<Formula>, Box<Formula>),
     List(Vec<Formula>),
     Object(Vec<(String, Formula)>),
     Not(Box<Formula>),
-    Operation(Box<Formula>, Operation, Box<Formula>),
+    Operation(Box<Formula>, FormulaOperation, Box<Formula>),
     /// A function call, such as `now(pool)` or `count(ids)`.
     Call(String, Vec<Formula>),
     /// A value that is read when the formula is evaluated.
@@ -41,7 +41,7 @@ pub enum Formula {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Operation {
+pub enum FormulaOperation {
     Or,
     And,
     Equal,
@@ -79,7 +79,7 @@ impl Read {
     }
 }
 
-/// The values of reads. Reads that failed are missing.
+/// The values that were read from clusters, services and earlier steps. Failed reads have no entry.
 pub type LiveValues = BTreeMap<Read, Value>;
 
 /// What a name means during planning.

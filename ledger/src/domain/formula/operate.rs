@@ -1,6 +1,6 @@
 //! Computes operations and functions.
 
-use super::{Formula, Operation};
+use super::{Formula, FormulaOperation};
 use crate::Quantity;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Number, Value, json};
@@ -26,7 +26,7 @@ pub(super) fn field<'v>(from: &'v Value, key: &Value) -> Option<&'v Value> {
 
 /// Computes an operation. The formulas are only needed for error messages.
 pub(super) fn operate(
-    operation: Operation,
+    operation: FormulaOperation,
     (left, a): (&Formula, &Value),
     (right, b): (&Formula, &Value),
 ) -> Result<Value, String> {
@@ -40,22 +40,22 @@ pub(super) fn operate(
     };
     Ok(match operation {
         // `reduce` has already returned if the left side decides the result.
-        Operation::Or | Operation::And => {
+        FormulaOperation::Or | FormulaOperation::And => {
             truth(left, a)?;
             truth(right, b)?.into()
         }
-        Operation::Equal => same(a, b).into(),
-        Operation::NotEqual => (!same(a, b)).into(),
-        Operation::Less => order(Ordering::is_lt)?.into(),
-        Operation::LessOrEqual => order(Ordering::is_le)?.into(),
-        Operation::Greater => order(Ordering::is_gt)?.into(),
-        Operation::GreaterOrEqual => order(Ordering::is_ge)?.into(),
-        Operation::In => match b {
+        FormulaOperation::Equal => same(a, b).into(),
+        FormulaOperation::NotEqual => (!same(a, b)).into(),
+        FormulaOperation::Less => order(Ordering::is_lt)?.into(),
+        FormulaOperation::LessOrEqual => order(Ordering::is_le)?.into(),
+        FormulaOperation::Greater => order(Ordering::is_gt)?.into(),
+        FormulaOperation::GreaterOrEqual => order(Ordering::is_ge)?.into(),
+        FormulaOperation::In => match b {
             Value::Null => false.into(),
             Value::Array(items) => items.iter().any(|item| same(item, a)).into(),
             _ => return Err(format!("{right} is not a list")),
         },
-        Operation::Is => match (a, b) {
+        FormulaOperation::Is => match (a, b) {
             (Value::Null | Value::Object(_), Value::String(name)) => {
                 let conditions = a["status"]["conditions"].as_array();
                 let holds = |one: &Value| one["type"] == **name && one["status"] == "True";
@@ -63,16 +63,16 @@ pub(super) fn operate(
             }
             _ => {
                 return Err(format!(
-                    "{left} is {right}: write an object on the left and the name of a condition on the right"
+                    "`{left} is {right}` needs an object on the left and the name of a condition on the right"
                 ));
             }
         },
-        Operation::Plus => match (a, b) {
+        FormulaOperation::Plus => match (a, b) {
             (Value::String(a), Value::String(b)) => format!("{a}{b}").into(),
             (Value::Array(a), Value::Array(b)) => a.iter().chain(b).cloned().collect(),
             _ => calculate((left, a), (right, b), i64::checked_add, |a, b| a + b)?,
         },
-        Operation::Minus => match (a, b) {
+        FormulaOperation::Minus => match (a, b) {
             (Value::Array(a), Value::Array(b)) => {
                 a.iter().filter(|item| !b.iter().any(|other| same(item, other))).cloned().collect()
             }
@@ -129,7 +129,7 @@ pub(super) fn call(name: &str, arguments: &[Formula], values: &[Value]) -> Resul
         ("text", [other]) => other.to_string().into(),
         _ => {
             let given: Vec<String> = arguments.iter().map(Formula::to_string).collect();
-            return Err(format!("{name}({}) is not possible", given.join(", ")));
+            return Err(format!("{name}({}) has the wrong arguments", given.join(", ")));
         }
     })
 }

@@ -1,6 +1,6 @@
 //! Writes formulas as text, in the syntax of runbooks.
 
-use super::{Formula, Operation, Read};
+use super::{Formula, FormulaOperation, Read};
 use serde_json::Value;
 use std::fmt;
 
@@ -19,21 +19,21 @@ impl fmt::Display for Formula {
     }
 }
 
-impl fmt::Display for Operation {
+impl fmt::Display for FormulaOperation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Operation::Or => "or",
-            Operation::And => "and",
-            Operation::Equal => "==",
-            Operation::NotEqual => "!=",
-            Operation::Less => "<",
-            Operation::LessOrEqual => "<=",
-            Operation::Greater => ">",
-            Operation::GreaterOrEqual => ">=",
-            Operation::In => "in",
-            Operation::Is => "is",
-            Operation::Plus => "+",
-            Operation::Minus => "-",
+            FormulaOperation::Or => "or",
+            FormulaOperation::And => "and",
+            FormulaOperation::Equal => "==",
+            FormulaOperation::NotEqual => "!=",
+            FormulaOperation::Less => "<",
+            FormulaOperation::LessOrEqual => "<=",
+            FormulaOperation::Greater => ">",
+            FormulaOperation::GreaterOrEqual => ">=",
+            FormulaOperation::In => "in",
+            FormulaOperation::Is => "is",
+            FormulaOperation::Plus => "+",
+            FormulaOperation::Minus => "-",
         })
     }
 }
@@ -111,9 +111,9 @@ impl Formula {
         match self {
             Formula::Not(_) => NOT,
             Formula::Operation(_, operation, _) => match operation {
-                Operation::Or => OR,
-                Operation::And => AND,
-                Operation::Plus | Operation::Minus => CALCULATE,
+                FormulaOperation::Or => OR,
+                FormulaOperation::And => AND,
+                FormulaOperation::Plus | FormulaOperation::Minus => CALCULATE,
                 _ => COMPARE,
             },
             _ => FIELD,

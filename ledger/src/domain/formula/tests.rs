@@ -15,7 +15,7 @@ fn field(from: Formula, path: &str) -> Formula {
     path.split('.').fold(from, |from, key| Formula::Field(Box::new(from), Box::new(value(key))))
 }
 
-fn op(left: Formula, operation: Operation, right: Formula) -> Formula {
+fn op(left: Formula, operation: FormulaOperation, right: Formula) -> Formula {
     Formula::Operation(Box::new(left), operation, Box::new(right))
 }
 
@@ -59,16 +59,19 @@ fn fields_are_found_by_name_position_and_type() {
     let second = Formula::Field(Box::new(field(name("node"), "spec.ids")), Box::new(value(1)));
     assert_eq!(folded(second), Ok(json!(1)));
     assert_eq!(folded(field(name("node"), "spec.nothing.at.all")), Ok(Value::Null));
-    assert_eq!(folded(op(name("node"), Operation::Is, value("Ready"))), Ok(json!(true)));
-    assert_eq!(folded(op(name("node"), Operation::Is, value("Disk"))), Ok(json!(false)));
+    assert_eq!(folded(op(name("node"), FormulaOperation::Is, value("Ready"))), Ok(json!(true)));
+    assert_eq!(folded(op(name("node"), FormulaOperation::Is, value("Disk"))), Ok(json!(false)));
 }
 
 #[test]
 fn a_missing_field_can_be_compared_but_not_calculated_with() {
     let missing = || field(name("node"), "spec.size");
-    assert_eq!(folded(op(missing(), Operation::Equal, value(Value::Null))), Ok(json!(true)));
-    assert_eq!(folded(op(missing(), Operation::Less, value(5))), Ok(json!(false)));
-    assert_eq!(folded(op(missing(), Operation::Plus, value(5))).unwrap_err(), "node.spec.size is missing");
+    assert_eq!(folded(op(missing(), FormulaOperation::Equal, value(Value::Null))), Ok(json!(true)));
+    assert_eq!(folded(op(missing(), FormulaOperation::Less, value(5))), Ok(json!(false)));
+    assert_eq!(
+        folded(op(missing(), FormulaOperation::Plus, value(5))).unwrap_err(),
+        "node.spec.size is missing"
+    );
     let found = folded(Formula::Not(Box::new(missing()))).unwrap_err();
     assert_eq!(found, "node.spec.size is missing; write node.spec.size == true");
 }
@@ -76,12 +79,12 @@ fn a_missing_field_can_be_compared_but_not_calculated_with() {
 #[test]
 fn numbers_texts_and_lists_can_be_added_and_subtracted() {
     let ids = || field(name("node"), "spec.ids");
-    assert_eq!(folded(op(ids(), Operation::Minus, value(json!([4, 9])))), Ok(json!([1, 3])));
-    assert_eq!(folded(op(value("a-"), Operation::Plus, value("b"))), Ok(json!("a-b")));
-    assert_eq!(folded(op(value(1.5), Operation::Plus, value(1.5))).unwrap().to_string(), "3");
-    assert_eq!(folded(op(value(0.0), Operation::Equal, value(0))), Ok(json!(true)));
-    assert!(folded(op(value("a"), Operation::Plus, name("n"))).is_err());
-    assert!(folded(op(value(i64::MAX), Operation::Plus, name("n"))).is_err());
+    assert_eq!(folded(op(ids(), FormulaOperation::Minus, value(json!([4, 9])))), Ok(json!([1, 3])));
+    assert_eq!(folded(op(value("a-"), FormulaOperation::Plus, value("b"))), Ok(json!("a-b")));
+    assert_eq!(folded(op(value(1.5), FormulaOperation::Plus, value(1.5))).unwrap().to_string(), "3");
+    assert_eq!(folded(op(value(0.0), FormulaOperation::Equal, value(0))), Ok(json!(true)));
+    assert!(folded(op(value("a"), FormulaOperation::Plus, name("n"))).is_err());
+    assert!(folded(op(value(i64::MAX), FormulaOperation::Plus, name("n"))).is_err());
     assert_eq!(folded(call("highest", [ids(), name("n")])), Ok(json!([3, 4])));
     assert!(folded(call("highest", [ids(), value(4)])).is_err());
     assert_eq!(folded(call("split", [value("a, b,"), value(",")])), Ok(json!(["a", "b"])));
@@ -108,18 +111,20 @@ fn now_reads_whatever_object_has_the_name_then() {
 
 #[test]
 fn a_formula_is_shown_as_people_write_it() {
-    let sum = op(value(1), Operation::Minus, op(name("n"), Operation::Plus, value(2)));
-    let both =
-        op(op(sum, Operation::Less, value(3)), Operation::Or, op(name("a"), Operation::Is, value("b")));
-    let all = op(both, Operation::And, Formula::Not(Box::new(field(name("a"), "b.c-d"))));
+    let sum = op(value(1), FormulaOperation::Minus, op(name("n"), FormulaOperation::Plus, value(2)));
+    let both = op(
+        op(sum, FormulaOperation::Less, value(3)),
+        FormulaOperation::Or,
+        op(name("a"), FormulaOperation::Is, value("b")),
+    );
+    let all = op(both, FormulaOperation::And, Formula::Not(Box::new(field(name("a"), "b.c-d"))));
     assert_eq!(all.to_string(), r#"(1 - (n + 2) < 3 or a is "b") and not a.b["c-d"]"#);
 }
 
 #[test]
 fn a_placeholder_is_filled_when_its_read_succeeded() {
     let replicas = field(Formula::Read(read("a")), "spec.replicas");
-    let body =
-        json!({"spec": {"replicas": placeholder(&op(replicas, Operation::Minus, value(1))), "x": [1]}});
+    let body = json!({"spec": {"replicas": placeholder(&op(replicas, FormulaOperation::Minus, value(1))), "x": [1]}});
     let mut reads = BTreeSet::new();
     placeholders(&body, &mut reads);
     assert_eq!(reads, BTreeSet::from([read("a")]));
@@ -143,7 +148,7 @@ fn a_secret_is_filled_in_but_never_shown() {
 #[test]
 fn the_answer_of_an_earlier_call_can_be_a_part_of_an_address() {
     let id = || Formula::Read(Read::Header("task".into(), "user-task-id".into()));
-    let address = op(value("cc/user_tasks?id="), Operation::Plus, call("encoded", [id()]));
+    let address = op(value("cc/user_tasks?id="), FormulaOperation::Plus, call("encoded", [id()]));
     let until = field(call("get", [address]), "status").fold(&names).unwrap();
     let found = until.to_string();
     assert_eq!(found, r#"get("cc/user_tasks?id=" + encoded(header(task, "user-task-id"))).status"#);
@@ -178,7 +183,7 @@ fn leaf() -> impl Strategy<Value = Formula> {
 }
 
 fn formula() -> impl Strategy<Value = Formula> {
-    use Operation::*;
+    use FormulaOperation::*;
     let operation = prop::sample::select(vec![
         Or,
         And,

@@ -5,7 +5,8 @@ use crate::event::{Event, Fingerprint, Origin, Severity, State, Subject};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// After this number of changes between firing and resolved within [`WINDOW`], an alert flaps.
+/// An alert is flapping if it changes between firing and resolved this many times within
+/// [`WINDOW`].
 const FLAPS: usize = 6;
 const WINDOW: SignedDuration = SignedDuration::from_mins(30);
 /// Flapping ends when the state has not changed for this long.
@@ -51,7 +52,7 @@ pub enum Change {
     /// The alert is still active, with a higher severity.
     Worse,
     Over,
-    /// The event says "resolved", but the alert flaps. It counts as active until it calms down.
+    /// The event says "resolved", but the alert flaps. It counts as active until the flapping ends.
     Flaps,
     /// The event is old or changes nothing.
     Stale,

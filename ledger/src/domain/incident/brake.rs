@@ -19,7 +19,7 @@ const MOST_INEFFECTIVE: u32 = 3;
 
 /// A healing that was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Attempt {
+pub struct HealingAttempt {
     pub rule: String,
     pub target: Group,
     pub at: Timestamp,
@@ -88,9 +88,9 @@ impl Brake {
         Ok(())
     }
 
-    /// Judges the last healing when the problem returns. Within half an hour, that healing counts
-    /// as ineffective. If the target stayed healthy for longer, the count of ineffective healings
-    /// restarts.
+    /// Records that the problem has returned. If the last healing ended less than half an hour ago,
+    /// it counts as ineffective. If the target stayed healthy for longer, the count of ineffective
+    /// healings is reset.
     pub fn again(self, now: Timestamp) -> Brake {
         match self.last {
             Some((at, true)) if now.duration_since(at) < HOLDS => {

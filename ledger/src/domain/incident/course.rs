@@ -1,8 +1,9 @@
 //! How a rule handles an incident: its steps in order, then `verify`. If verification fails, the
 //! steps of `else` follow.
 //!
-//! Before a step starts, Petrel stores the course with the id of the step's request. After a crash,
-//! another replica submits the same request again, and the gate recognises it.
+//! A course is one execution of a rule. Before a step starts, Petrel stores the course with the id
+//! of the step's request. After a crash, another replica submits the same request again, and the
+//! gate recognises it.
 
 use super::incident::HealingResult;
 use crate::{RequestId, Target, event::Fingerprint};
@@ -14,14 +15,14 @@ use std::{fmt, time::Duration};
 /// Steps that notify people instead of submitting a request.
 const TO_PEOPLE: [&str; 2] = ["notify", "escalate"];
 
-/// One rule that is handling one incident.
+/// One execution of a rule for an incident.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Course {
     /// The id of the first request.
     pub id: RequestId,
     pub rule: String,
-    /// The version of the rules that started the course. Reloading rules does not change a running
-    /// course.
+    /// The version of the rule files when this rule started. A reload does not affect a running
+    /// rule.
     pub version: String,
     /// The alert that the rule matched.
     pub fingerprint: Fingerprint,
@@ -88,7 +89,7 @@ fn write_placed<S: Serializer>(value: &Duration, to: S) -> Result<S::Ok, S::Erro
     json!({ "value": value, "span": { "start": 0, "end": 0 } }).serialize(to)
 }
 
-/// The current task of a course.
+/// What a running rule must do now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Task {
@@ -119,11 +120,11 @@ pub enum StepEnd {
 }
 
 /// What happens after a step.
-#[allow(clippy::large_enum_variant, reason = "one per step, and gone at once")]
+#[allow(clippy::large_enum_variant, reason = "values are short-lived, so their size does not matter")]
 #[derive(Clone, Debug, PartialEq)]
 pub enum Next {
     Go(Course),
-    /// The course has ended.
+    /// The rule has finished.
     Over(HealingResult),
 }
 
@@ -134,7 +135,7 @@ impl Course {
         self.enter(first_request, now)
     }
 
-    /// Whether the course submits requests. Only then does it count as a healing for limits and the
+    /// Whether the rule submits requests. Only then does it count as a healing for limits and the
     /// circuit breaker.
     pub fn heals(&self) -> bool {
         self.then.iter().any(|step| matches!(step, Proposed::Action { action, .. } if asks(action)))
@@ -158,7 +159,8 @@ impl Course {
                 self.acted |= asked;
                 self.give_up(fresh, now)
             }
-            // A failed step does not stop `else`, because its last step usually notifies people.
+            // Continue the `else` block after a failed step, because the block usually ends by
+            // notifying people.
             StepEnd::Done | StepEnd::Nothing | StepEnd::Failed | StepEnd::NotDone => {
                 self.acted |= asked && !matches!(end, StepEnd::NotDone | StepEnd::Nothing);
                 self.step += 1;

@@ -95,7 +95,7 @@ impl fmt::Display for Group {
 mod tests {
     use super::*;
 
-    /// With another key, Petrel would not find its open incidents after an upgrade.
+    /// If the format of the key changed, Petrel would not find its open incidents after an upgrade.
     #[test]
     fn the_key_of_a_group_never_changes() {
         let (cluster, namespace) = (Some("prod".to_string()), Some("shop".to_string()));

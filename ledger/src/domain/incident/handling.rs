@@ -40,12 +40,12 @@ pub struct Seen {
     /// Kubernetes events, such as `BackOff: Back-off restarting failed container`.
     pub reasons: Vec<String>,
     /// The metric that the rule checks, or the CPU usage of the workload.
-    pub metric: Option<Metric>,
+    pub metric: Option<MetricEvidence>,
 }
 
 /// The last hour of a metric, as evidence.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Metric {
+pub struct MetricEvidence {
     pub title: String,
     /// Pairs of Unix seconds and value, oldest first. `None` marks a gap.
     pub points: Vec<(i64, Option<f64>)>,

@@ -90,7 +90,7 @@ pub struct Times {
     pub recovered: Option<Timestamp>,
 }
 
-type Changed = Result<Incident, Refusal>;
+type IncidentResult = Result<Incident, Refusal>;
 
 impl Incident {
     /// Opens an incident for an alert whose group has none.
@@ -136,7 +136,7 @@ impl Incident {
         self.times.recovered.filter(|_| self.end.is_some())
     }
 
-    fn not_ended(self) -> Changed {
+    fn not_ended(self) -> IncidentResult {
         if self.end.is_some() { Err(Refusal::Ended) } else { Ok(self) }
     }
 
@@ -162,7 +162,7 @@ impl Incident {
     }
 
     /// Assigns the incident to a person. Rules do nothing from now on.
-    pub fn take(self, by: &str, now: Timestamp) -> Changed {
+    pub fn take(self, by: &str, now: Timestamp) -> IncidentResult {
         let mut incident = self.not_ended()?;
         if let Some((by, _)) = incident.taken {
             return Err(Refusal::Taken { by });
@@ -172,34 +172,34 @@ impl Incident {
     }
 
     /// Hands the incident back to the rules.
-    pub fn give_back(self) -> Changed {
+    pub fn give_back(self) -> IncidentResult {
         let mut incident = self.not_ended()?;
         incident.taken.take().ok_or(Refusal::NotTaken)?;
         Ok(incident)
     }
 
-    pub fn proposed(self, rule: &str, request: RequestId, now: Timestamp) -> Changed {
+    pub fn proposed(self, rule: &str, request: RequestId, now: Timestamp) -> IncidentResult {
         let mut incident = self.not_ended()?;
         incident.healings.push(Healing { rule: rule.to_string(), request, asked: now, result: None });
         incident.times.proposed.get_or_insert(now);
         Ok(incident)
     }
 
-    pub fn approved(self, request: RequestId, now: Timestamp) -> Changed {
+    pub fn approved(self, request: RequestId, now: Timestamp) -> IncidentResult {
         let mut incident = self.under_way(request)?;
         incident.times.approved.get_or_insert(now);
         Ok(incident)
     }
 
     /// Records that the run of this request has started.
-    pub fn acted(self, request: RequestId, now: Timestamp) -> Changed {
+    pub fn acted(self, request: RequestId, now: Timestamp) -> IncidentResult {
         let mut incident = self.under_way(request)?;
         incident.times.acted.get_or_insert(now);
         Ok(incident)
     }
 
     /// Records the result of a healing. Ends the incident if no alert is active any more.
-    pub fn concluded(self, request: RequestId, result: HealingResult, now: Timestamp) -> Changed {
+    pub fn concluded(self, request: RequestId, result: HealingResult, now: Timestamp) -> IncidentResult {
         let mut incident = self.under_way(request)?;
         for healing in incident.healings.iter_mut().filter(|healing| healing.request == request) {
             healing.result = Some(result);
@@ -207,7 +207,7 @@ impl Incident {
         Ok(incident.maybe_over(now))
     }
 
-    fn under_way(self, request: RequestId) -> Changed {
+    fn under_way(self, request: RequestId) -> IncidentResult {
         let incident = self.not_ended()?;
         if incident.healings.iter().any(|healing| healing.request == request && healing.result.is_none()) {
             return Ok(incident);
@@ -215,7 +215,7 @@ impl Incident {
         Err(Refusal::NoHealing)
     }
 
-    pub fn escalate(self, to: &str) -> Changed {
+    pub fn escalate(self, to: &str) -> IncidentResult {
         let mut incident = self.not_ended()?;
         incident.escalated = Some(to.to_string());
         Ok(incident)

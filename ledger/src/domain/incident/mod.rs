@@ -14,7 +14,7 @@
 //! | [`Silence`] | id | until its end |
 //! | [`Storm`] | cluster | for ever |
 //! | [`Brake`] | rule and target | for ever |
-//! | [`Attempt`] | rule, target and time | for the longest window of any limit |
+//! | [`HealingAttempt`] | rule, target and time | for the longest window of any limit |
 //!
 //! These types are stored as JSON. During an upgrade, replicas of the previous version read them
 //! too. So a new field needs a default, and existing fields must keep their format.
@@ -31,11 +31,11 @@ mod silence;
 mod storm;
 
 pub use alert::{Alert, Change};
-pub use brake::{Attempt, Brake, Braked};
+pub use brake::{Brake, Braked, HealingAttempt};
 pub use course::{Course, Next, Proposed, StepEnd, Task, VerifyClause};
 pub use group::Group;
-pub use handling::{Handling, Metric, Seen};
+pub use handling::{Handling, MetricEvidence, Seen};
 pub use incident::{End, Healing, HealingResult, Incident, Times, assign_to_incident};
 pub use refusal::Refusal;
 pub use silence::{LONGEST_SILENCE, Matcher, Silence};
-pub use storm::{Load, STORM_INCIDENTS, Storm, Turn};
+pub use storm::{STORM_INCIDENTS, Storm, StormCounts, Turn};

@@ -3,12 +3,12 @@
 pub enum Refusal {
     #[error("the incident has ended; if the problem returns, a new one opens")]
     Ended,
-    #[error("{by} has already taken it over")]
+    #[error("{by} has already taken over the incident")]
     Taken { by: String },
-    #[error("nobody has taken it over")]
+    #[error("nobody has taken over the incident")]
     NotTaken,
     /// The healing does not exist or has ended.
-    #[error("no healing of this incident waits for that result")]
+    #[error("this healing does not exist or has already ended")]
     NoHealing,
     /// The silence would match all events, or would last too long.
     #[error("{0}")]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
-/// Maximum length of a silence. An alert that needs a longer one should be fixed or deleted.
+/// Maximum length of a silence. An alert that needs a longer silence should be fixed or deleted.
 pub const LONGEST_SILENCE: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// Which events a silence covers. An event must match every field that is set.
@@ -28,7 +28,7 @@ pub struct Silence {
     pub id: Uuid,
     pub matcher: Matcher,
     pub from: Timestamp,
-    /// The end of the silence. This moment is not part of it.
+    /// The end of the silence (exclusive).
     pub until: Timestamp,
     pub by: String,
     pub why: String,

@@ -8,12 +8,13 @@ use serde::{Deserialize, Serialize};
 pub const STORM_INCIDENTS: usize = 20;
 /// Number of new alerts within a minute at which an alert storm begins.
 const STORM_ALERTS: usize = 100;
-/// A storm ends when both numbers have stayed below half of their thresholds for this long.
+/// A storm ends when open incidents and new alerts have stayed below half of their thresholds for
+/// this long.
 const CALM: SignedDuration = SignedDuration::from_mins(10);
 
-/// The numbers that decide about an alert storm in a cluster.
+/// The counts that determine whether a cluster is in an alert storm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Load {
+pub struct StormCounts {
     /// Number of open incidents.
     pub unhealthy: usize,
     /// Number of alerts that began within the last minute.
@@ -28,7 +29,8 @@ pub enum Storm {
     Calm,
     Rages {
         since: Timestamp,
-        /// When both numbers dropped below half of their thresholds.
+        /// When the counts of open incidents and new alerts both dropped below half of their
+        /// thresholds.
         quiet: Option<Timestamp>,
     },
 }
@@ -48,7 +50,7 @@ impl Storm {
     }
 
     /// Updates the state of the storm. Call it before each decision, and about every ten seconds.
-    pub fn look(self, load: Load, now: Timestamp) -> (Storm, Turn) {
+    pub fn look(self, load: StormCounts, now: Timestamp) -> (Storm, Turn) {
         let reaches =
             |part: usize| load.unhealthy * part >= STORM_INCIDENTS || load.arrivals * part >= STORM_ALERTS;
         match self {

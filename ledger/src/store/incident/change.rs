@@ -4,7 +4,7 @@ use super::signed::{AlertColumns, AttemptColumns, BrakeColumns, IncidentColumns}
 use super::write::write_change;
 use super::{HealingChange, StormState, document};
 use crate::event::Event;
-use crate::incident::{Alert, Attempt, Brake, Handling, Incident, Seen, Silence};
+use crate::incident::{Alert, Brake, Handling, HealingAttempt, Incident, Seen, Silence};
 use crate::store::rows::read;
 use crate::store::time::utc;
 use crate::{IncidentId, Ledger, Result, Wake, sql};
@@ -33,7 +33,7 @@ pub struct HealingState {
     /// The circuit breakers of the incident's target, one for each rule.
     pub brakes: Vec<Brake>,
     /// The healings that [`Since`] selects.
-    pub attempts: Vec<Attempt>,
+    pub attempts: Vec<HealingAttempt>,
     /// Whether a circuit breaker or healing has no valid signature. Somebody may have changed
     /// limits.
     pub limits_forged: bool,
@@ -132,7 +132,7 @@ impl Ledger {
         let alerts: Vec<AlertColumns> = self.readable_rows("alert", &row.alerts);
         let nodes_down: Vec<AlertColumns> = self.readable_rows("alert", &row.nodes_down);
         let count = attempts.len();
-        let attempts: Vec<Attempt> = attempts.iter().filter_map(|row| row.attempt(self)).collect();
+        let attempts: Vec<HealingAttempt> = attempts.iter().filter_map(|row| row.attempt(self)).collect();
         let limits_forged = attempts.len() < count || brakes.iter().any(|brake| !brake.is_signed(self));
         let own: Incident = read(&incident.doc)?;
         let state = HealingState {

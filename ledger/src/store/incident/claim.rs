@@ -14,7 +14,7 @@ pub struct Heard {
     pub due: bool,
     /// Requests that have changed.
     pub requests: Vec<RequestId>,
-    /// Incidents that were busy when they became due.
+    /// Incidents that became due while a task was already handling them.
     pub incidents: Vec<IncidentId>,
 }
 
@@ -31,7 +31,7 @@ impl Ledger {
         lease: SignedDuration,
         now: Timestamp,
     ) -> Result<Vec<(Incident, Handling)>> {
-        // Incidents that are due by this time. With null, none.
+        // Claim the incidents that are due by this time. `None` disables this condition.
         let due_by = match heard {
             None => Some(Timestamp::MAX),
             Some(heard) => heard.due.then_some(now),

@@ -26,8 +26,8 @@ pub struct RuleFigures {
     pub rolled_back: i64,
     /// Number of healings that were denied, expired or cancelled.
     pub not_done: i64,
-    /// Median time from detection to the first request, in seconds. All times are of incidents that
-    /// the rule has healed.
+    /// Median time from detection to the first request, in seconds. All medians cover only
+    /// incidents that the rule has healed.
     pub propose_s: Option<f64>,
     /// Median time from the first request to its approval, in seconds.
     pub approve_s: Option<f64>,
@@ -129,7 +129,8 @@ impl Ledger {
         Ok(rules)
     }
 
-    /// Counts incidents that opened since a time by how they ended, or as `open`.
+    /// Counts the incidents that opened since a time, grouped by how they ended. The rest count as
+    /// `open`.
     pub async fn incident_figures(&self, since: Timestamp) -> Result<Vec<(String, i64)>> {
         let query = sqlx::query_scalar!(
             r#"select row_to_json(i)::text as "incident!" from incident i where opened_at >= $1"#,

@@ -24,7 +24,7 @@ pub struct Fold {
 pub struct FoldState {
     /// Events of the batch that no other replica has applied.
     pub events: Vec<i64>,
-    /// The alerts of these events, and flapping alerts that may have calmed down.
+    /// The alerts of these events, and alerts that may have stopped flapping.
     pub alerts: Vec<Alert>,
     /// Open incidents that the events or alerts may belong to.
     pub incidents: Vec<Incident>,
@@ -259,7 +259,7 @@ async fn write_alerts(tx: &mut PgConnection, keys: &Keys, rows: &[AlertRow], now
     let alerts: Vec<&Alert> = rows.iter().map(|row| &row.alert).collect();
     let fingerprints: Vec<String> = alerts.iter().map(|alert| alert.fingerprint.to_string()).collect();
     let docs: Vec<String> = alerts.iter().map(document).collect();
-    // Without a new event, the text is `null`.
+    // Without a new event, the JSON text is `null`.
     let events: Vec<String> = rows.iter().map(|row| document(&row.event)).collect();
     let signatures = alerts.iter().zip(&fingerprints).zip(&docs).map(|((alert, fingerprint), doc)| {
         let incident = alert.incident.map(|id| id.0);

@@ -7,7 +7,7 @@
 //! Statements return rows as JSON, which preserves the exact text of each signed document.
 
 use crate::event::Event;
-use crate::incident::{Alert, Attempt, Brake, Group, Incident};
+use crate::incident::{Alert, Brake, Group, HealingAttempt, Incident};
 use crate::store::rows::{read, text};
 use crate::store::time::micros;
 use crate::{IncidentId, Keys, Ledger};
@@ -136,8 +136,8 @@ impl BrakeColumns {
         ledger.is_signed("brake", format_args!("{} at {}", self.rule, self.place), &fields, &self.signature)
     }
 
-    /// Returns the circuit breaker. Without a valid signature, uses only the count and the block,
-    /// because a database trigger protects these two.
+    /// Returns the circuit breaker. Without a valid signature, keeps only the number of ineffective
+    /// healings and the blocked state, which a database trigger protects.
     pub fn brake(&self, ledger: &Ledger, target: &Group) -> Brake {
         #[derive(Deserialize)]
         struct Count {
@@ -162,7 +162,7 @@ pub(super) struct AttemptColumns {
 
 impl AttemptColumns {
     /// Returns `None` if the healing cannot be read or has no valid signature.
-    pub fn attempt(&self, ledger: &Ledger) -> Option<Attempt> {
+    pub fn attempt(&self, ledger: &Ledger) -> Option<HealingAttempt> {
         let is_signed = ledger.is_signed("attempt", self.id, &attempt(self.id, &self.doc), &self.signature);
         if is_signed { ledger.readable("attempt", &self.doc) } else { None }
     }

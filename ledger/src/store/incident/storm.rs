@@ -2,7 +2,7 @@
 
 use super::signed::StormColumns;
 use super::{HealingEntry, document, record_all, signed};
-use crate::incident::{Load, Storm};
+use crate::incident::{Storm, StormCounts};
 use crate::store::time::utc;
 use crate::{Ledger, Result, sql};
 use jiff::{SignedDuration, Timestamp};
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 pub struct StormState {
     /// The result of the last check.
     pub storm: Storm,
-    pub load: Load,
+    pub load: StormCounts,
 }
 
 /// A new storm state of a cluster.
@@ -74,7 +74,7 @@ impl Ledger {
         );
         let row = query.fetch_one(tx).await.map_err(sql("check for an alert storm"))?;
         let storm = self.signed_storm(row.storm.as_deref());
-        let load = Load { unhealthy: row.open as usize, arrivals: row.arrivals as usize };
+        let load = StormCounts { unhealthy: row.open as usize, arrivals: row.arrivals as usize };
         Ok(StormState { storm, load })
     }
 

@@ -3,7 +3,7 @@
 
 use super::signed::IncidentColumns;
 use super::{HealingEntry, document, record_all, signed};
-use crate::incident::{Attempt, Brake, Handling, HealingResult, Incident, Silence};
+use crate::incident::{Brake, Handling, HealingAttempt, HealingResult, Incident, Silence};
 use crate::store::outbox::post_card;
 use crate::store::time::utc;
 use crate::{Keys, Ledger, Place, RequestId, RequestState, Result, Wake, sql};
@@ -24,8 +24,8 @@ pub struct HealingChange {
     pub waits_for: Option<(RequestId, Option<RequestState>)>,
     pub brake: Option<Brake>,
     /// A healing that has started, with the id of its first request.
-    pub started: Option<(RequestId, Attempt)>,
-    pub ended: Option<(RequestId, HealingResult, Attempt)>,
+    pub started: Option<(RequestId, HealingAttempt)>,
+    pub ended: Option<(RequestId, HealingResult, HealingAttempt)>,
     pub silence: Option<Silence>,
     pub entries: Vec<HealingEntry>,
     /// Messages for chat rooms: idempotency key, room and content.
@@ -137,7 +137,7 @@ async fn begin_attempt(
     keys: &Keys,
     incident: &IncidentColumns,
     id: Uuid,
-    attempt: &Attempt,
+    attempt: &HealingAttempt,
     now: Timestamp,
 ) -> Result<()> {
     let doc = document(attempt);
@@ -160,7 +160,7 @@ async fn end_attempt(
     keys: &Keys,
     id: Uuid,
     result: HealingResult,
-    attempt: &Attempt,
+    attempt: &HealingAttempt,
     now: Timestamp,
 ) -> Result<()> {
     let doc = document(attempt);

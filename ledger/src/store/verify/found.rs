@@ -28,9 +28,11 @@ pub enum Fault {
     Replaced { seq: i64 },
     /// A request, a decision about it or its run has no valid signature, or does not match the log.
     Unexplained { request: RequestId, what: String },
-    /// Another row that speaks for a person or limits healing has no valid signature.
+    /// Any other row that needs a signature, such as a session or a circuit breaker, has no valid
+    /// one.
     Forged { what: String },
-    /// No trusted key has signed the checkpoint, or it was signed with a key after its replacement.
+    /// The checkpoint was signed with an untrusted key, or with a key that had already been
+    /// replaced.
     BadSignature {
         /// The position of the checkpoint.
         seq: i64,
@@ -39,7 +41,7 @@ pub enum Fault {
 
 /// The result of verification.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verified {
+pub struct AuditResult {
     /// Number of sealed entries that were checked.
     pub entries: u64,
     /// The last sealed position.
@@ -48,20 +50,20 @@ pub struct Verified {
     pub head: String,
     /// Number of entries that are not sealed yet.
     pub unsealed_total: u64,
-    /// Ids of the first unsealed entries, at most [`Verified::LISTED`].
+    /// Ids of the first unsealed entries, at most [`AuditResult::LISTED`].
     pub unsealed: Vec<i64>,
     pub faults_total: u64,
-    /// The first faults, at most [`Verified::LISTED`].
+    /// The first faults, at most [`AuditResult::LISTED`].
     pub faults: Vec<Fault>,
 }
 
-impl Verified {
+impl AuditResult {
     /// Maximum length of the lists `unsealed` and `faults`.
     pub const LISTED: usize = 1_000;
 
     pub(super) fn add(&mut self, fault: Fault) {
         self.faults_total += 1;
-        if self.faults.len() < Verified::LISTED {
+        if self.faults.len() < AuditResult::LISTED {
             self.faults.push(fault);
         }
     }

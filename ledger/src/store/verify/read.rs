@@ -1,7 +1,7 @@
 //! Reads entries and seals from one snapshot of the database, through several connections.
 
 use super::walk::{Leaf, Seal};
-use crate::store::chain::{Content, Hash};
+use crate::store::chain::{Hash, HashedRow};
 use crate::store::copy::{CopyReader, NotACopy, bigint_array};
 use crate::store::error::{LedgerError, Result, sql};
 use futures::TryStreamExt;
@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 const READ: &str = "read the audit log";
 
 /// A snapshot of the database that several connections share.
-pub(super) struct Snapshots {
+pub(super) struct SharedSnapshot {
     options: Arc<PgConnectOptions>,
     exporting: PgConnection,
     name: String,
@@ -23,8 +23,8 @@ pub(super) struct Snapshots {
     unsealed: String,
 }
 
-impl Snapshots {
-    pub async fn open(pool: &PgPool) -> Result<Snapshots> {
+impl SharedSnapshot {
+    pub async fn open(pool: &PgPool) -> Result<SharedSnapshot> {
         let options = pool.connect_options();
         let mut exporting = begin(&options).await?;
         let query = sqlx::query!(
@@ -32,7 +32,7 @@ impl Snapshots {
         );
         let row = query.fetch_one(&mut exporting).await.map_err(sql(READ))?;
         let length = row.last_seq.unwrap_or(0).unsigned_abs();
-        Ok(Snapshots { options, exporting, name: row.name, length, unsealed: row.unsealed })
+        Ok(SharedSnapshot { options, exporting, name: row.name, length, unsealed: row.unsealed })
     }
 
     /// Opens another connection that reads the same snapshot.
@@ -51,7 +51,7 @@ impl Snapshots {
         let row = query.fetch_optional(&mut self.exporting).await.map_err(sql(READ))?;
         let Some(row) = row else { return Ok(None) };
         let columns: Vec<Option<&[u8]>> = (0..6).map(|at| column(&row, at)).collect();
-        let content = Content::from_columns(&columns).ok_or_else(not_a_copy)?;
+        let content = HashedRow::from_columns(&columns).ok_or_else(not_a_copy)?;
         Ok(Some(content.leaf(&mut Vec::new())))
     }
 }
@@ -81,7 +81,7 @@ impl<T: Send + 'static> RowReader<T> {
         self.batches.recv().await.transpose()
     }
 
-    /// Starts the background task. `size` returns how much an item adds to the size of a batch.
+    /// Starts the background task. `size` returns the size of an item, which limits the batches.
     fn start(
         mut conn: PgConnection,
         select: String,
@@ -124,7 +124,7 @@ impl<T: Send + 'static> RowReader<T> {
 }
 
 impl RowReader<Leaf> {
-    pub async fn entries(snapshots: &Snapshots) -> Result<RowReader<Leaf>> {
+    pub async fn entries(snapshots: &SharedSnapshot) -> Result<RowReader<Leaf>> {
         let conn = snapshots.join().await?;
         let mut buffer = Vec::new();
         let select = format!(
@@ -137,7 +137,7 @@ impl RowReader<Leaf> {
             |_| 1,
             move |columns| {
                 let (unsealed, columns) = columns.split_last()?;
-                let content = Content::from_columns(columns)?;
+                let content = HashedRow::from_columns(columns)?;
                 Some(Leaf {
                     id: content.id,
                     leaf: content.leaf(&mut buffer),

@@ -1,8 +1,8 @@
 //! Checks requests, votes, answers and runs: their signatures, and whether they match the audit
 //! log.
 
-use super::found::{Fault, Verified};
-use super::read::Snapshots;
+use super::found::{AuditResult, Fault};
+use super::read::SharedSnapshot;
 use crate::store::rows::read;
 use crate::store::signed::SignedApproval;
 use crate::{Ledger, RequestId, RequestState, Result, RunId, Verdict, sql};
@@ -72,7 +72,11 @@ fn answer(actor: &str, choice: &str) -> String {
 impl Ledger {
     /// Adds a fault for each request whose signature is invalid or whose state does not match the
     /// log. Does the same for votes, answers and runs. Keeps one request in memory at a time.
-    pub(super) async fn compare_rows(&self, snapshots: &Snapshots, found: &mut Verified) -> Result<()> {
+    pub(super) async fn compare_rows(
+        &self,
+        snapshots: &SharedSnapshot,
+        found: &mut AuditResult,
+    ) -> Result<()> {
         let mut conn = snapshots.join().await?;
         let mut requests = sqlx::query!(
             r#"select r.id, row_to_json(r)::text as "request!",
@@ -115,7 +119,9 @@ impl Ledger {
             for recorded in entries.iter().filter_map(Recorded::decision) {
                 match decisions.iter().position(|decision| *decision == recorded) {
                     Some(at) => drop(decisions.swap_remove(at)),
-                    None => fault(format!("the audit log has \"{recorded}\", but nobody decided that")),
+                    None => {
+                        fault(format!("the audit log has \"{recorded}\", but no such vote or answer exists"))
+                    }
                 }
             }
             for missing in decisions {
@@ -144,7 +150,10 @@ impl Ledger {
             );
             let recorded = entries.iter().rev().find_map(Recorded::state);
             if decided && recorded.as_deref() != Some(request.state.as_str()) {
-                fault(format!("it is {}, but the audit log says otherwise", request.state.as_str()));
+                fault(format!(
+                    "its state is {}, but the audit log has another state",
+                    request.state.as_str()
+                ));
             }
         }
         drop(requests);
@@ -157,7 +166,7 @@ impl Ledger {
         while let Some(row) = missing.try_next().await.map_err(sql(COMPARE))? {
             // Petrel deletes old dry runs.
             if !read::<Body>(&row.body).unwrap_or_default().dry_run {
-                let what = "the audit log has it, but the database does not".into();
+                let what = "the request is in the audit log, but its row is missing".into();
                 found.add(Fault::Unexplained { request: RequestId(row.request), what });
             }
         }

@@ -1,6 +1,6 @@
 //! Compares log entries with the seals of the hash chain. No I/O.
 
-use super::found::{Fault, Verified};
+use super::found::{AuditResult, Fault};
 use crate::store::chain::{GENESIS, Hash, link};
 use crate::{Checkpoint, verify_checkpoint};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -47,8 +47,8 @@ pub(super) enum Claimed {
     Forgotten,
 }
 
-/// Maximum number of entries in memory that were not found in a seal yet. Normally, only a few
-/// entries were committed out of order.
+/// Maximum number of entries in memory that were not found in a seal yet. Normally there are few:
+/// only those that were committed out of order.
 const HELD: usize = 1 << 20;
 
 pub(super) struct Walk {
@@ -68,7 +68,7 @@ pub(super) struct Walk {
     previous: Hash,
     /// The computed hash of the last checked position, if it differs from the stored one.
     doubted: Option<Hash>,
-    found: Verified,
+    found: AuditResult,
 }
 
 impl Walk {
@@ -87,7 +87,7 @@ impl Walk {
             hash: GENESIS,
             previous: GENESIS,
             doubted: None,
-            found: Verified {
+            found: AuditResult {
                 entries: 0,
                 seq: 0,
                 head: String::new(),
@@ -189,8 +189,8 @@ impl Walk {
         if computed == sealed {
             self.doubted = None;
         } else if self.doubted.take().is_some_and(|before| link(&before, seq, &leaf) == sealed) {
-            // This hash continues the computed hash of the previous position, not the stored one.
-            // So somebody has changed the previous seal, not the previous entry.
+            // This hash follows from the recomputed hash of the previous position. So the previous
+            // entry is intact, and somebody has changed its stored hash in the seal.
             self.seal_was_edited(seq - 1);
         } else {
             self.fault(Fault::Edited { seq, id: seal.ids[at] });
@@ -212,10 +212,10 @@ impl Walk {
         }
     }
 
-    pub fn finish(mut self) -> Verified {
+    pub fn finish(mut self) -> AuditResult {
         self.pass();
         self.foreign_total += self.waiting.len() as u64;
-        self.foreign.extend(self.waiting.keys().take(Verified::LISTED));
+        self.foreign.extend(self.waiting.keys().take(AuditResult::LISTED));
         for id in std::mem::take(&mut self.foreign) {
             self.fault(Fault::Foreign { id });
             self.foreign_total -= 1;
@@ -236,7 +236,7 @@ impl Walk {
         let Some(leaf) = self.ahead.pop_front() else { return };
         if leaf.unsealed {
             self.found.unsealed_total += 1;
-            if self.found.unsealed.len() < Verified::LISTED {
+            if self.found.unsealed.len() < AuditResult::LISTED {
                 self.found.unsealed.push(leaf.id);
             }
             return;
@@ -247,7 +247,7 @@ impl Walk {
         {
             self.forgotten = self.forgotten.max(id);
             self.foreign_total += 1;
-            if self.foreign.len() < Verified::LISTED {
+            if self.foreign.len() < AuditResult::LISTED {
                 self.foreign.insert(id);
             }
         }
@@ -309,7 +309,7 @@ mod tests {
     }
 
     /// Verifies with a memory limit of two entries. The database contains the entries in `stored`.
-    fn walk(entries: &[i64], seals: &[Seal], stored: &[i64]) -> Verified {
+    fn walk(entries: &[i64], seals: &[Seal], stored: &[i64]) -> AuditResult {
         let mut walk = Walk::new(&[], &[]);
         walk.held = 2;
         walk.read(entries.iter().copied().map(leaf).collect());

@@ -70,7 +70,7 @@ impl Node {
                 severity: 3,
             };
             let rules = RuleSet { version: "1".into(), rules: vec![rule] };
-            let options = Options {
+            let options = AgentOptions {
                 node: "worker-1".into(),
                 state: folder.join("state"),
                 containers: Some(folder.join("pods")),
@@ -287,7 +287,7 @@ fn large_reports_are_divided_and_patterns_follow_the_findings() {
     node.look();
     let report = &mut node.reader().report;
     report.findings = vec![report.findings[0].clone(); FINDINGS + 1];
-    report.patterns = vec![Patterns { source: Source::new(), patterns: Vec::new() }; LOGS + 1];
+    report.patterns = vec![Patterns { source: LogSource::new(), patterns: Vec::new() }; LOGS + 1];
     assert!(node.reader().store());
     let spool = Spool::open(&node.folder.path().join("state")).unwrap();
     let sizes = spool.waiting().unwrap().into_iter().map(|path| {

@@ -36,7 +36,7 @@ struct Arguments {
     listen: SocketAddr,
 }
 
-/// Start-up time of a pod. It is long enough to watch a change, but not boring.
+/// Start-up time of a pod. It is just long enough for people to watch a rollout.
 const SPEED: Duration = Duration::from_secs(2);
 /// Time from the welcome message to the first incident.
 const TROUBLE_AFTER: Duration = Duration::from_secs(30);

@@ -132,7 +132,7 @@ fn scrape(clusters: &[(&'static str, &Practice)], alertmanager: u16) -> String {
 }
 
 /// The alert rules. They resemble those of the kubernetes-mixin, but fire without its delay of 15
-/// minutes. Crashes fire only in production.
+/// minutes. Alerts about crashes fire only in production.
 const ALERTS: &str = r#"# The demo writes this file at every start.
 groups:
 - name: demo

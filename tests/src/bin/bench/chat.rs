@@ -143,7 +143,7 @@ async fn clicks() -> Result<()> {
         let id = ann.request_for(&line).await;
         let card = in_slack.card_soon(&id).await;
         in_discord.card_soon(&id).await;
-        // Petrel updates a card at most once in this time. A faster click would measure this delay.
+        // Wait for the minimum interval between card updates, so that the measurement excludes it.
         tokio::time::sleep(ledger::CARD_RESTS).await;
         let clicked = Instant::now();
         let button = if n % 2 == 0 { "approve" } else { "withdraw" };

@@ -28,8 +28,8 @@ const DAYS: &str = "do $$ declare one date; begin
             'cluster_event_' || to_char(one, 'YYYYMMDD'), one, one + 1);
     end loop; end $$";
 
-/// Inserts $1 events of 3 clusters, 40 namespaces and 2,000 workloads. One in a thousand is an
-/// `OOMKilling`, because 997 has no common divisor with the other numbers.
+/// Inserts $1 events of 3 clusters, 40 namespaces and 2,000 workloads. Every 997th event is an
+/// `OOMKilling`; the prime number spreads these events evenly.
 const FILL: &str = "insert into cluster_event
     select (at at time zone 'UTC')::date, lpad(to_hex(n), 32, '0')::uuid, 'prod-' || n % 3, 'team-' || n % 40, 'Pod',
         'app-' || n % 2000 || '-7d9f8b6c5d-x2x4z', 'app-' || n % 2000,

@@ -6,7 +6,7 @@
 //! machine is.
 
 use anyhow::{Context, Result, ensure};
-use heal::intake::{Context as Told, Scope, read};
+use heal::intake::{AllowedClusters, IntakeContext as Told, read};
 use heal::language::Catalogue;
 use heal::rules::{RuleFile, Rules};
 use jiff::Timestamp;
@@ -26,10 +26,11 @@ use tokio::task::JoinSet;
 const ALERTS_A_MESSAGE: usize = 20;
 const MESSAGES: usize = 2_000;
 const SENDERS: usize = 8;
-/// Number of clusters that send alerts. Petrel limits repairs per namespace, so one is not enough.
+/// Number of clusters that send alerts. With one cluster, the benchmark would reach the limit of
+/// repairs per namespace.
 const CLUSTERS: usize = 34;
 const WORKLOADS: usize = 9;
-/// Number of alerts that are not measured. They open connections and plan statements.
+/// Number of warm-up alerts, which open connections and prepare SQL statements.
 const WARM_UP: usize = 3 * CLUSTERS;
 const RULES: usize = 1_000;
 const ROUNDS: usize = 5_001;
@@ -83,7 +84,7 @@ fn matching() {
     let body = json!({"version": "4", "alerts": [alert(
         json!({"alertname": "Alert7", "namespace": "ns-207", "pod": "checkout-7d9f8b6c5-abcde", "severity": "critical", "app": "checkout"}),
         Timestamp::UNIX_EPOCH, None)]});
-    let context = Told { scope: Scope::Any(Some("prod")), received: Timestamp::UNIX_EPOCH };
+    let context = Told { scope: AllowedClusters::Any(Some("prod")), received: Timestamp::UNIX_EPOCH };
     let Ok(batch) = read(body.to_string().as_bytes(), context) else { unreachable!("the alert is right") };
     let event = &batch.events[0];
     let mut micros: Vec<f64> = (0..ROUNDS)

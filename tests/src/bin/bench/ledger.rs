@@ -1,7 +1,7 @@
 //! Measures the throughput of the audit log on a private, durable Postgres: `./dev bench ledger`.
 //!
-//! Compares log entries, which are sealed at the same time, with plain inserts by the same number
-//! of clients. Rounds of both alternate, and the result is the ratio of their medians. Then
+//! Compares writing and sealing of audit log entries with plain inserts by the same number of
+//! clients. The two kinds of rounds alternate, and the result is the ratio of their medians. Then
 //! verifies a million entries.
 
 use anyhow::{Context, Result, ensure};

@@ -13,9 +13,9 @@ mod workload;
 
 use forecast::Series;
 use forecast::capacity::foresight::{floors, rolling};
-use forecast::capacity::hpa::{Keep, Question, propose};
-use forecast::capacity::replay::{Autoscaler, Floor, Outcome, replay};
-use forecast::capacity::{Pod, Relation};
+use forecast::capacity::hpa::{HpaInput, ReasonToKeep, propose};
+use forecast::capacity::replay::{Autoscaler, ReplayOutcome, ScheduledMinimum, replay};
+use forecast::capacity::{Relation, Replica};
 use score::{SETS, folder, load};
 use std::time::Duration;
 use workload::LOADS;
@@ -31,7 +31,7 @@ const GENERATED: (usize, usize, u64) = (288, 14, 10);
 
 const POLICIES: [&str; 6] =
     ["HPA at 50 %", "HPA at 70 %", "HPA at 85 %", "seasonal naive", "proposal", "perfect foresight"];
-/// Indexes of policies: the one that others are compared with, and Petrel's proposal.
+/// Indexes of the baseline policy and of Petrel's proposal.
 const REACTIVE: usize = 1;
 const PROPOSAL: usize = 4;
 
@@ -60,7 +60,7 @@ pub fn measure() {
 }
 
 /// The result of one policy with one load, and the total load.
-type Row = (Outcome, f64);
+type Row = (ReplayOutcome, f64);
 
 fn report(name: &str, all: Vec<Vec<f64>>, season: usize, step: Duration) {
     let runs: Vec<Run> = all.iter().filter_map(|values| run(values, season, step)).collect();
@@ -100,7 +100,7 @@ fn report(name: &str, all: Vec<Vec<f64>>, season: usize, step: Duration) {
     }
 }
 
-/// Returns for how many loads Petrel made a proposal, and the results for these.
+/// Returns the number of loads for which Petrel made a proposal, and the results of these loads.
 fn acting(runs: &[Run]) -> String {
     let acted: Vec<&Run> = runs.iter().filter(|run| run.acted).collect();
     let mean = |of: &dyn Fn(&Run) -> f64| acted.iter().map(|run| of(run)).sum::<f64>() / acted.len() as f64;
@@ -130,13 +130,13 @@ fn run(values: &[f64], season: usize, step: Duration) -> Option<Run> {
     if busy <= 0.0 {
         return None;
     }
-    let pod = Pod { request: busy / (0.7 * USUAL), idle: 0.0, burst: 2.0, start_up: START_UP };
+    let pod = Replica { request: busy / (0.7 * USUAL), idle: 0.0, burst: 2.0, start_up: START_UP };
     let series = Series::new(values.clone()).every(step);
     let known = Series::new(values[..from].to_vec()).every(step);
     let reactive = |target: u32| Autoscaler::new(BOUNDS.0, BOUNDS.1, target);
     let ahead = (DAY.as_secs() / step.as_secs()) as usize;
     let begin = pod.needed(values[from], 0.7).clamp(BOUNDS.0, BOUNDS.1);
-    let question = Question {
+    let question = HpaInput {
         load: &known,
         relation: Relation::identity(),
         pod,
@@ -155,10 +155,12 @@ fn run(values: &[f64], season: usize, step: Duration) -> Option<Run> {
     };
     let rest = &values[from..];
     let told = |path: &[f64]| floors(path, step, &pod, BOUNDS.0, step * rest.len() as u32);
-    let naive: Vec<Floor> = told(&values[from - season..values.len() - season]);
-    let perfect: Vec<Floor> = told(rest);
+    let naive: Vec<ScheduledMinimum> = told(&values[from - season..values.len() - season]);
+    let perfect: Vec<ScheduledMinimum> = told(rest);
     let whole: f64 = rest.iter().sum::<f64>() * step.as_secs_f64() / 3600.0;
-    let go = |spec: Autoscaler, floors: &[Floor]| (replay(rest, step, &pod, &spec, floors, begin), whole);
+    let go = |spec: Autoscaler, floors: &[ScheduledMinimum]| {
+        (replay(rest, step, &pod, &spec, floors, begin), whole)
+    };
     let rows = vec![
         go(reactive(50), &[]),
         go(reactive(70), &[]),
@@ -168,10 +170,10 @@ fn run(values: &[f64], season: usize, step: Duration) -> Option<Run> {
         go(reactive(100), &perfect),
     ];
     let kept = proposal.keep.as_ref().map(|keep| match keep {
-        Keep::Refused(_) => "no forecast",
-        Keep::Inaccurate { .. } => "MAPE above 15 %",
-        Keep::Overconfident { .. } => "coverage",
-        Keep::NoGain { .. } => "no gain",
+        ReasonToKeep::Refused(_) => "no forecast",
+        ReasonToKeep::Inaccurate { .. } => "MAPE above 15 %",
+        ReasonToKeep::Overconfident { .. } => "coverage",
+        ReasonToKeep::NoGain { .. } => "no gain",
     });
     Some(Run { rows, acted, kept })
 }

@@ -3,8 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use ledger::{
-    Ask, Blast, Condition, Decision, Flow, Formula, ObjectRef, Operation, PatchKind, Plan, Read, Related,
-    Request, RequestId, Risk, Step, Target, Verify,
+    Ask, Blast, Condition, Decision, Flow, Formula, FormulaOperation, ObjectRef, PatchKind, Plan, Read,
+    Related, Request, RequestId, Risk, Step, Target, Verify,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -97,8 +97,8 @@ async fn kubespray(cluster: &Cluster) -> Result<Duration> {
     }
 }
 
-/// Ann requests a change, and bob approves it. Returns its duration. Fails unless all steps
-/// succeed, even steps that may fail.
+/// Requests a change as ann and approves it as bob. Returns its duration. Fails if any step fails,
+/// even an optional one.
 async fn succeed(env: &Environment, line: &str) -> Result<Duration> {
     let (began, ann) = (Instant::now(), env.api("ann"));
     let asked = ann.ask(&RequestId::new().to_string(), &format!("{line}{}", env.at())).await?;
@@ -189,7 +189,8 @@ async fn submit(env: &Environment, name: &str) -> Result<()> {
     let field =
         |from: Formula, name: &str| Formula::Field(Box::new(from), Box::new(Formula::Value(name.into())));
     let replicas = field(field(now, "spec"), "replicas");
-    let until = Formula::Operation(Box::new(replicas), Operation::Equal, Box::new(Formula::Value(5.into())));
+    let until =
+        Formula::Operation(Box::new(replicas), FormulaOperation::Equal, Box::new(Formula::Value(5.into())));
     let body = json!({"metadata": {"annotations": {"example.org/bench": "yes"}}});
     let plan = Plan {
         action: "scale".into(),

@@ -6,7 +6,7 @@
 //! no pauses.
 
 use anyhow::{Context, Result, ensure};
-use sandbox::{Ended, Sandbox};
+use sandbox::{Sandbox, ScriptEnd};
 use std::time::{Duration, Instant};
 use tokio::{process::Command, time::sleep};
 
@@ -29,7 +29,7 @@ pub async fn measure() -> Result<()> {
             ensure!(Command::new("true").output().await.context("start true")?.status.success());
             let without = began.elapsed();
             let began = Instant::now();
-            ensure!(sandbox.run(&words).await?.ended == Ended::Exited(0));
+            ensure!(sandbox.run(&words).await?.ended == ScriptEnd::Exited(0));
             let with = began.elapsed();
             plain.push(without);
             walled.push(with);

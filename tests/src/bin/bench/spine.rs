@@ -135,7 +135,7 @@ async fn plain_inserts(url: String) -> Result<Vec<f64>> {
     Ok(ms)
 }
 
-/// Measures the time from the last approval to the start of the run. The database contains both.
+/// Measures the time from the last approval to the start of the run, from database timestamps.
 async fn click_to_run() -> Result<()> {
     let env = with_one_replica().await?;
     workloads(&env, 20).await?;

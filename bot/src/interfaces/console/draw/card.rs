@@ -75,7 +75,7 @@ pub fn card(card: &Card, clicks: &Clicks, told: Option<&(RequestId, Card)>) -> M
 }
 
 fn article(card: &Card, content: Markup) -> Markup {
-    // Mark cards that can change production. A plain answer about production only has the badge.
+    // Highlight cards that can change a production cluster. Answers to queries get only the badge.
     let production = card.request.is_some()
         && !card.finished
         && card.cluster.as_ref().is_some_and(|cluster| cluster.production);
@@ -103,7 +103,7 @@ fn cluster(card: &Card) -> Markup {
     html! { @if let Some(cluster) = &card.cluster { (cluster_badge(&cluster.name, cluster.production)) } }
 }
 
-/// Number of facts that an answer shows above its picture. It folds the others.
+/// Number of fields that an answer shows above its picture. Further fields are collapsed.
 const FACTS: usize = 4;
 
 /// Draws everything below the header. `is_short` folds the part below the buttons.
@@ -117,7 +117,7 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
         _ => card.fields.len(),
     };
     let (first, more) = card.fields.split_at(shown);
-    // The incident below a fix is folded, but approvers need to know what has caused it.
+    // The incident on a fix's card is collapsed, so show its cause at the top for approvers.
     let folded = card.incident.iter().filter(|_| is_short).flat_map(|incident| &incident.fields);
     let causes = folded.filter(|(label, _)| label == PAST[0]);
     let first: Vec<_> = causes.chain(first).cloned().collect();

@@ -6,7 +6,7 @@ use super::place::workloads;
 use crate::cards::{Card, Tone, draw::upper, visible};
 use crate::commands::grammar::{self, Field, Takes};
 use crate::interfaces::console::{assets, viewer::Viewer};
-use actions::schema::Problem;
+use actions::schema::SchemaProblem;
 use ledger::KnownObject;
 use maud::{Markup, html};
 use uuid::Uuid;
@@ -30,8 +30,9 @@ pub struct Form<'a> {
 /// The name of the field that the form shows as a button.
 pub const DRY_RUN: &str = "dry_run";
 
-/// The place of a field in its form: 0 for what the command needs, 1 for the reason, 2 for the
-/// place, 3 for given options, and 4 for the options that the form folds.
+/// Returns the sort order of a form field: 0 for required arguments, 1 for the reason, 2 for
+/// cluster and namespace, 3 for options that are set, and 4 for the other options, which are
+/// collapsed.
 fn rank(field: &Field, value: &str) -> u8 {
     let is_option = field.before.contains("--");
     match field.name.as_str() {
@@ -90,7 +91,7 @@ impl Form<'_> {
         if plan.tone != Tone::Bad {
             plan.text = Some("Nothing was changed. Click “Send” to request this change.".into());
         }
-        // The card has no buttons, so it needs no room for them.
+        // The card has no buttons, so the CSRF token and the room can be empty.
         card(&plan, &Clicks { csrf: String::new(), room: String::new(), from: "request" }, None)
     }
 }
@@ -145,7 +146,7 @@ fn editor(name: &str, value: &str, label: &Markup) -> Markup {
                 ul.complete #choices role="listbox" aria-label="suggestions" hidden {}
             }
             p.small #keys {
-                kbd { "Ctrl Space" } " suggests what fits · " kbd { "Tab" } " takes it · " kbd { "Esc" } " closes the list"
+                kbd { "Ctrl Space" } " shows suggestions · " kbd { "Tab" } " inserts one · " kbd { "Esc" } " closes the list"
             }
             (upload())
             div data-problems role="status" {}
@@ -159,10 +160,10 @@ fn upload() -> Markup {
 }
 
 /// Lists the mistakes in a manifest, with buttons that jump to their lines.
-pub fn problems(found: &[Problem]) -> Markup {
+pub fn problems(found: &[SchemaProblem]) -> Markup {
     html! {
         ul.problems {
-            @for Problem { line, text } in found {
+            @for SchemaProblem { line, text } in found {
                 li { button.button type="button" data-line=(line) { "Line " (line) } (visible::line(text)) }
             }
         }

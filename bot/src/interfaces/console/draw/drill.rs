@@ -7,12 +7,12 @@ use super::{
 use crate::{
     cards::visible,
     interfaces::console::viewer::Viewer,
-    workers::drill::{DrillOutcome, Report},
+    workers::drill::{DrillOutcome, DrillReport},
 };
 use ledger::Request;
 use maud::{Markup, PreEscaped, html};
 
-pub fn list(viewer: &Viewer, all: &[(Request, Option<Report>)]) -> Markup {
+pub fn list(viewer: &Viewer, all: &[(Request, Option<DrillReport>)]) -> Markup {
     page(
         "Drills",
         Here::Drills,
@@ -33,7 +33,7 @@ pub fn list(viewer: &Viewer, all: &[(Request, Option<Report>)]) -> Markup {
     )
 }
 
-fn row(request: &Request, report: Option<&Report>) -> Markup {
+fn row(request: &Request, report: Option<&DrillReport>) -> Markup {
     let name = format!("{} {}", text(&request.plan.parameters["fault"]), request.plan.target);
     html! {
         tr {
@@ -81,7 +81,7 @@ fn pill(outcome: DrillOutcome) -> Markup {
     html! { span class={ "pill tone-" (tone) } { (words) } }
 }
 
-pub fn one(viewer: &Viewer, report: &Report) -> Markup {
+pub fn one(viewer: &Viewer, report: &DrillReport) -> Markup {
     let yes = |seconds: Option<f64>| match seconds {
         Some(seconds) => format!("After {}", length(seconds)),
         None => "No".into(),
@@ -116,7 +116,7 @@ const LINE: f64 = 30.0;
 const BARS: (f64, f64) = (96.0, 620.0);
 
 /// Draws one bar per step, from the fault to the verification.
-fn timeline(report: &Report) -> Markup {
+fn timeline(report: &DrillReport) -> Markup {
     let mut steps = Vec::new();
     let mut from = 0.0_f64;
     for (name, at) in report.seconds.all() {

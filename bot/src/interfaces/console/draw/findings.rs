@@ -6,7 +6,7 @@ use crate::cards::visible;
 use crate::interfaces::console::address;
 use actions::catalogue::action;
 use actions::inspection::{UNAPPROVED, check};
-use heal::inspection::{Checked, Findings, StoredFinding};
+use heal::inspection::{CheckResult, Findings, StoredFinding};
 use ledger::event::Fingerprint;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use std::collections::BTreeSet;
@@ -14,15 +14,15 @@ use std::collections::BTreeSet;
 /// Maximum number of objects per problem on the page. The file lists all objects.
 const MOST: usize = 100;
 
-pub struct Report<'a> {
+pub struct FindingsReport<'a> {
     pub cluster: &'a str,
-    pub results: &'a [Checked],
+    pub results: &'a [CheckResult],
     /// Whether to draw a page with links. A file has no links, but lists all objects.
     pub has_links: bool,
 }
 
 /// Draws the findings as a standalone HTML file.
-pub fn file(report: &Report<'_>) -> Markup {
+pub fn file(report: &FindingsReport<'_>) -> Markup {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -36,13 +36,13 @@ pub fn file(report: &Report<'_>) -> Markup {
     }
 }
 
-impl Report<'_> {
+impl FindingsReport<'_> {
     pub fn draw(&self) -> Markup {
         let groups = || self.results.iter().flat_map(|one| &one.findings);
         let accepted = groups().flat_map(|group| group.objects.iter().map(move |one| (group, one)));
         let accepted: Vec<(&Findings, &StoredFinding)> =
             accepted.filter(|(_, one)| one.accepted.is_some()).collect();
-        let new = self.results.iter().flat_map(Checked::new_ones).map(|one| one.id).collect();
+        let new = self.results.iter().flat_map(CheckResult::new_ones).map(|one| one.id).collect();
         let solved: Vec<&Findings> = self.results.iter().flat_map(|one| &one.solved).collect();
         html! {
             h1 { "Findings in " (self.cluster) }
@@ -74,7 +74,7 @@ impl Report<'_> {
                 ul.list { @for one in self.results { li {
                     span { (visible::line(&one.check)) @if let Some(check) = check(&one.check) { ": " (check.about) } }
                     span.small { (time(one.at)) ", took " (one.took_ms) " ms" }
-                    @if let Some(error) = &one.error { p.error { "Not possible: " (visible::line(error)) } }
+                    @if let Some(error) = &one.error { p.error { "Could not run: " (visible::line(error)) } }
                 } } }
             } }
         }
@@ -94,7 +94,7 @@ impl Report<'_> {
                 h2 { (visible::line(&advice.title)) " " span class={ "pill tone-" (tone) } { "severity " (advice.severity) } }
                 p { (prose(&advice.why)) " " (prose(&advice.fix)) }
                 ul.list { @for one in open.iter().take(shown) { (self.object(group, one, new.contains(&one.id))) } }
-                @if open.len() > shown { p.small { (open.len() - shown) " more are in the saved file." } }
+                @if open.len() > shown { p.small { (open.len() - shown) " more; save as a file to see all." } }
             }
         }
     }

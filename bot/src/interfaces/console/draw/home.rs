@@ -111,8 +111,8 @@ impl HomePage<'_> {
 pub fn capacity(all: &[RunsOutIn]) -> Markup {
     html! {
         section aria-labelledby="capacity" {
-            h2 id="capacity" { "Disks and nodes that are full soon" }
-            @if all.is_empty() { p.empty { "Nothing within 30 days, as far as metrics show." } }
+            h2 id="capacity" { "Disks and nodes that will soon be full" }
+            @if all.is_empty() { p.empty { "No forecast expects this within 30 days. Only clusters with a Prometheus have forecasts." } }
             ul.list {
                 @for one in all {
                     li {

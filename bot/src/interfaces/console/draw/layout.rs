@@ -151,7 +151,9 @@ fn document(title: &str, class: &str, body: Markup) -> Markup {
                 title { (visible::line(title)) " · Petrel" }
                 link rel="stylesheet" href=(assets::path("console.css"));
                 link rel="icon" type="image/svg+xml" href=(assets::path("petrel.svg"));
-                script src=(assets::path("console.js")) defer {}
+                @for name in ["console.js", "search.js", "typing.js"] {
+                    script src=(assets::path(name)) defer {}
+                }
             }
             body class=(class) { (body) }
         }

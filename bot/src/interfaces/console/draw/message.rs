@@ -11,7 +11,7 @@ use maud::{Markup, html};
 
 /// The person who reads the room.
 #[derive(Clone, Debug)]
-pub struct Reader<'a> {
+pub struct RoomReader<'a> {
     pub actor: &'a Actor,
     pub clicks: Clicks,
     /// The answer to the reader's last click, with the id of the clicked card's request.
@@ -24,7 +24,7 @@ fn element_id(message: i64) -> String {
 }
 
 /// Draws a message, which is a typed command or a card.
-pub fn message(message: &RoomMessage, reader: &Reader<'_>) -> Markup {
+pub fn message(message: &RoomMessage, reader: &RoomReader<'_>) -> Markup {
     let mine = message.author.as_ref() == Some(reader.actor);
     html! {
         li.message id=(element_id(message.id)) data-message=(message.id) data-mine[mine] data-request=[message.request]

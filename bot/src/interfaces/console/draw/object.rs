@@ -22,8 +22,8 @@ pub struct Object<'a> {
     /// The answer to the command `events`, or the reason why there is none.
     pub events: &'a Result<Answer, String>,
     pub objectives: &'a [ObjectiveState],
-    pub usual: &'a [Link],
-    pub more: &'a [Link],
+    pub usual: &'a [CommandLink],
+    pub more: &'a [CommandLink],
     /// Whether the page shows charts.
     pub is_measured: bool,
     /// The selected period of the charts.
@@ -32,7 +32,7 @@ pub struct Object<'a> {
 }
 
 /// A link to the filled form of a command.
-pub struct Link {
+pub struct CommandLink {
     pub address: String,
     pub label: String,
     pub about: String,
@@ -119,7 +119,7 @@ impl Object<'_> {
 }
 
 /// Draws buttons for the usual commands, and a menu with all others.
-pub fn buttons(usual: &[Link], more: &[Link]) -> Markup {
+pub fn buttons(usual: &[CommandLink], more: &[CommandLink]) -> Markup {
     html! {
         div.buttons role="group" aria-label="actions" {
             @for link in usual { a.button href=(link.address) { (link.label) } }

@@ -70,7 +70,7 @@ pub fn health_pill(health: Option<&Health>) -> Markup {
     let tone = health_tone(health);
     let words = match tone {
         "neutral" => "Checking",
-        // Workloads in the cluster can have incidents.
+        // Do not say "Healthy", because workloads in a reachable cluster can have incidents.
         "good" => "Reachable",
         "waiting" => "Problem",
         _ => "No answer",

@@ -95,7 +95,7 @@ pub fn one(viewer: &Viewer, namespace: &str, name: &str, all: &Releases, forms: 
             h1 { "Release " (name) " in " (namespace) }
             @if let Some(form) = everywhere {
                 div.buttons { a.button.primary href=(form) { "Upgrade on all clusters" } }
-                p.small { "One cluster after the other. Petrel checks each before it asks for the next." }
+                p.small { "Petrel upgrades and verifies one cluster before it requests the next upgrade." }
             }
             div id="live" data-refresh="20" {
                 @for trouble in &all.troubles { p.error { (visible::line(trouble)) } }

@@ -110,8 +110,8 @@ fn trace(id: RequestId, telemetry: &Telemetry) -> Markup {
 
 fn decision(decision: &Decision) -> String {
     match decision {
-        Decision::Refuse { rule, reason } => format!("Rule “{rule}” refused it: {reason}"),
-        Decision::Allow { rule } => format!("Rule “{rule}” allowed it"),
+        Decision::Refuse { rule, reason } => format!("Rule “{rule}” refused the request: {reason}"),
+        Decision::Allow { rule } => format!("Rule “{rule}” allowed the request"),
         Decision::Needs { rule, quorum } => {
             let typed = match (quorum.type_cluster, quorum.passkey) {
                 (true, _) => "; approvers type the cluster's name",
@@ -164,8 +164,7 @@ fn timeline(view: &RequestView) -> Vec<RequestMoment> {
     }
     if let Some(run) = &view.run {
         if let Some(at) = run.started_at {
-            let more =
-                (run.attempt > 1).then(|| format!("Another worker continued; attempt {}", run.attempt));
+            let more = (run.attempt > 1).then(|| format!("Another worker resumed (attempt {})", run.attempt));
             all.push(RequestMoment { at, tone: "working", text: "Started".into(), more });
         }
         for step in &view.steps {
@@ -192,7 +191,7 @@ fn timeline(view: &RequestView) -> Vec<RequestMoment> {
         let (tone, text) = (tone(draw::request_tone(request)), state_words(request.state).to_string());
         all.push(RequestMoment { at: request.updated_at, tone, text, more: request.note.clone() });
     } else if let Some(by) = &request.cancel {
-        let text = format!("Cancelled by {}. It stops at the next safe point.", identity(by));
+        let text = format!("Cancelled by {}. The run stops at the next safe point.", identity(by));
         all.push(RequestMoment { at: request.updated_at, tone: "waiting", text, more: None });
     }
     all
@@ -281,7 +280,7 @@ pub fn entries(entries: &[Entry]) -> Markup {
                         tr data-entry=(entry.id) {
                             td { @match entry.seq {
                                 Some(seq) => span.sealed title="sealed into the hash chain" { "#" (seq) },
-                                None => span.unsealed title="gets its number in the hash chain in a moment" { "new" },
+                                None => span.unsealed title="not yet sealed into the hash chain" { "new" },
                             } }
                             td { (time(entry.at)) }
                             td {

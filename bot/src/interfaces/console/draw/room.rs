@@ -1,7 +1,7 @@
 //! Draws the page of a room.
 
 use super::layout::{Here, page};
-use super::message::{Reader, message, whisper};
+use super::message::{RoomReader, message, whisper};
 use crate::cards::{Card, visible};
 use crate::interfaces::console::address;
 use crate::interfaces::console::viewer::Viewer;
@@ -20,9 +20,10 @@ pub struct RoomPage<'a> {
     pub namespace: Option<&'a str>,
     /// The clusters for example commands in an empty room.
     pub clusters: &'a [String],
-    /// A test cluster for an example of a drill, if this room shows how Petrel heals it.
+    /// The test cluster for the example drill. Set only if this room shows the healing of the
+    /// drill.
     pub drilled: Option<&'a str>,
-    pub reader: Reader<'a>,
+    pub reader: RoomReader<'a>,
     /// The messages of the page, oldest first.
     pub messages: &'a [RoomMessage],
     /// The id of the oldest message, if there are earlier ones.
@@ -47,7 +48,7 @@ impl RoomPage<'_> {
                     @if let Some(cluster) = self.cluster {
                         span.small { "Commands use " code { (visible::line(cluster)) }
                             @if let Some(namespace) = self.namespace { ", namespace " code { (visible::line(namespace)) } }
-                            " unless they name another" }
+                            " by default" }
                     }
                     @if self.is_newest { span.live data-live-state {} }
                 }

@@ -10,7 +10,7 @@ mod token;
 use super::{
     address,
     draw::layout,
-    problem::Problem,
+    problem::ErrorPage,
     session::{self, cookie_value, is_https},
     sign_in::{self, Failures, Onward, blocked, onward},
     viewer::Holder,
@@ -20,7 +20,7 @@ use crate::{
     cache::Cache,
     config::{Config, Oidc},
     interfaces::{
-        check::Checked,
+        check::CheckLine,
         server::{ClientAddress, network},
     },
 };
@@ -53,11 +53,11 @@ const MOST_GROUPS: usize = 500;
 
 /// The path to which the provider redirects people.
 const REDIRECT: &str = "/sign-in/oidc/done";
-const NONE: Problem = Problem::NotFound("This Petrel has no identity provider.");
+const NONE: ErrorPage = ErrorPage::NotFound("This Petrel has no identity provider.");
 
 /// The provider's description, or the reason why Petrel cannot read it. Cached, because anybody can
 /// open the sign-in page.
-pub(super) type Known = Cache<(), Result<Provider, String>>;
+pub(super) type Discovery = Cache<(), Result<Provider, String>>;
 
 /// An attempt to sign in. The provider and the page see only hashes of its secret.
 struct SignInAttempt {
@@ -89,18 +89,18 @@ impl SignInAttempt {
     }
 }
 
-async fn known(app: &App, known: &Known) -> Result<(Oidc, Result<Provider, String>), Problem> {
+async fn known(app: &App, known: &Discovery) -> Result<(Oidc, Result<Provider, String>), ErrorPage> {
     let oidc = app.config.oidc.clone().ok_or(NONE)?;
     let provider = known.get((), FRESH, PATIENCE, Provider::discover(oidc.issuer.clone())).await;
-    Ok((oidc, provider.unwrap_or_else(|| Err("it does not answer".into()))))
+    Ok((oidc, provider.unwrap_or_else(|| Err("the provider does not answer".into()))))
 }
 
 /// Handles `GET /sign-in/oidc`, which redirects the browser to the provider.
 pub(super) async fn begin(
     State(app): State<App>,
-    Extension(all): Extension<Known>,
+    Extension(all): Extension<Discovery>,
     Query(query): Query<Onward>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ErrorPage> {
     let (oidc, provider) = known(&app, &all).await?;
     let to = onward(query.to.as_deref());
     let provider = match provider {
@@ -127,15 +127,18 @@ pub(super) async fn begin(
 }
 
 /// Checks for `petrel check` whether the provider responds.
-pub async fn check(config: &Config) -> Vec<Checked> {
+pub async fn check(config: &Config) -> Vec<CheckLine> {
     let Some(oidc) = &config.oidc else { return Vec::new() };
     let (what, issuer) = ("identity provider", &oidc.issuer);
     vec![match Provider::discover(issuer.clone()).await {
-        Ok(_) => Checked::good(what, format!("{issuer}; its client must allow {}", config.address(REDIRECT))),
-        Err(why) => Checked::bad(
+        Ok(_) => CheckLine::good(
+            what,
+            format!("{issuer}; allow the redirect URL {} there", config.address(REDIRECT)),
+        ),
+        Err(why) => CheckLine::bad(
             what,
             format!("{issuer} cannot be used: {why}"),
-            "write [oidc] issuer exactly as the provider does",
+            "set [oidc] issuer to the provider's exact issuer URL",
         ),
     }]
 }
@@ -152,19 +155,19 @@ pub(super) struct RedirectQuery {
 /// Handles `GET /sign-in/oidc/done`, to which the provider redirects the browser.
 pub(super) async fn done(
     State(app): State<App>,
-    Extension(all): Extension<Known>,
+    Extension(all): Extension<Discovery>,
     Extension(failures): Extension<Arc<Failures>>,
-    current: Result<Holder, Problem>,
+    current: Result<Holder, ErrorPage>,
     ClientAddress(client): ClientAddress,
     headers: HeaderMap,
     Query(answer): Query<RedirectQuery>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ErrorPage> {
     let (oidc, provider) = known(&app, &all).await?;
     let attempt = SignInAttempt::read(&app, &headers);
     let state = answer.state.unwrap_or_default();
     let attempt = attempt.filter(|attempt| attempt.derive("state").as_bytes().ct_eq(state.as_bytes()).into());
     let Some(attempt) = attempt else {
-        let why = "This took too long, or began in another browser. Sign in again.";
+        let why = "The sign-in took too long, or began in another browser. Sign in again.";
         return Ok((StatusCode::FORBIDDEN, sign_in::draw("/", Some(&oidc.name), Some(why))).into_response());
     };
     // Limit failed attempts, because anybody can start one and each calls the provider.
@@ -175,7 +178,7 @@ pub(super) async fn done(
     let claims = match (provider, answer.code, answer.error) {
         (Err(why), ..) | (_, _, Some(why)) => Err(why),
         _ if answer.iss.as_deref().is_some_and(|issuer| issuer != oidc.issuer) => {
-            Err("another issuer has answered".into())
+            Err("the response is from another issuer".into())
         }
         (Ok(provider), Some(code), None) => {
             let (verifier, nonce) = (attempt.derive("verifier"), attempt.derive("nonce"));
@@ -184,10 +187,10 @@ pub(super) async fn done(
                 Exchange { code: &code, verifier: &verifier, nonce: &nonce, redirect_uri: &redirect_uri };
             provider.claims(&oidc, &exchange, now).await
         }
-        (Ok(_), None, None) => Err("it sent no code".into()),
+        (Ok(_), None, None) => Err("the provider sent no authorization code".into()),
     };
     let person = claims.and_then(|claims| {
-        let actor = identity(&app, &oidc.name, &claims).ok_or("its subject cannot be an identity")?;
+        let actor = identity(&app, &oidc.name, &claims).ok_or("the claim `sub` is missing or invalid")?;
         Ok((actor, groups(&claims, &oidc.groups_claim)))
     });
     let (actor, groups) = match person {
@@ -217,7 +220,8 @@ fn failed(app: &App, to: &str, why: &str) -> Response {
     (StatusCode::BAD_GATEWAY, sign_in::draw(to, name, Some(text))).into_response()
 }
 
-/// Returns the verified e-mail address if the policy file contains it, and otherwise the subject.
+/// Returns the verified e-mail address as the identity if the policy file contains the address but
+/// not the subject. Otherwise returns the subject.
 fn identity(app: &App, provider: &str, claims: &Map<String, Value>) -> Option<Actor> {
     let text = |name: &str| claims.get(name).and_then(Value::as_str);
     let subject: Actor = format!("oidc:{provider}:{}", text("sub")?).parse().ok()?;

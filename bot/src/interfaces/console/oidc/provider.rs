@@ -44,7 +44,7 @@ impl Provider {
         let provider: Provider = read(client()?.get(address)).await?;
         match provider.issuer == issuer {
             true => Ok(provider),
-            false => Err(format!("its issuer is {}", provider.issuer)),
+            false => Err(format!("the provider reports the issuer {}", provider.issuer)),
         }
     }
 
@@ -93,7 +93,7 @@ impl Provider {
         let expected =
             RequiredClaims { issuer: &self.issuer, client_id: &oidc.client_id, nonce: exchange.nonce };
         let claims = verify(&tokens.id_token, &keys, &expected, now);
-        let mut claims = claims.map_err(|why| format!("its ID token cannot be used: {why}"))?;
+        let mut claims = claims.map_err(|why| format!("invalid ID token: {why}"))?;
         let is_complete =
             ["email", oidc.groups_claim.as_str()].into_iter().all(|name| claims.contains_key(name));
         if let (Some(address), Some(token), false) =
@@ -101,7 +101,7 @@ impl Provider {
         {
             let more: Map<String, Value> = read(http.get(address).bearer_auth(token)).await?;
             if more.get("sub") != claims.get("sub") {
-                return Err("it describes another person than the one who signed in".into());
+                return Err("the user info and the ID token have different subjects".into());
             }
             for (name, value) in more {
                 claims.entry(name).or_insert(value);
@@ -118,7 +118,7 @@ fn client() -> Result<Client, String> {
 }
 
 async fn read<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String> {
-    json::read(&send(request).await?).map_err(|error| format!("its answer is not valid: {error}"))
+    json::read(&send(request).await?).map_err(|error| format!("invalid provider response: {error}"))
 }
 
 /// Escapes a text as in an HTML form (RFC 6749, section 2.3.1).

@@ -14,11 +14,11 @@ const SKEW: i64 = 60;
 /// The provider's public keys (RFC 7517).
 #[derive(Deserialize)]
 pub struct KeySet {
-    keys: Vec<Key>,
+    keys: Vec<JsonWebKey>,
 }
 
 #[derive(Deserialize)]
-struct Key {
+struct JsonWebKey {
     kid: Option<String>,
     /// The purpose of the key, `sig` or `enc`.
     r#use: Option<String>,
@@ -50,17 +50,18 @@ pub fn verify(
     expected: &RequiredClaims<'_>,
     now: Timestamp,
 ) -> Result<Map<String, Value>, &'static str> {
-    let (message, signature) = token.rsplit_once('.').ok_or("it is not a token")?;
-    let (header, claims) = message.split_once('.').ok_or("it is not a token")?;
-    let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| "it has no signature")?;
-    let header: Header = decode(header).ok_or("it has no header")?;
-    let fits =
-        |key: &&Key| key.r#use.as_deref() != Some("enc") && (header.kid.is_none() || key.kid == header.kid);
-    let is_signed = |key: &Key| key.verify(&header.alg, message.as_bytes(), &signature).is_some();
+    let (message, signature) = token.rsplit_once('.').ok_or("the token is not a JWT")?;
+    let (header, claims) = message.split_once('.').ok_or("the token is not a JWT")?;
+    let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| "malformed signature")?;
+    let header: Header = decode(header).ok_or("malformed header")?;
+    let fits = |key: &&JsonWebKey| {
+        key.r#use.as_deref() != Some("enc") && (header.kid.is_none() || key.kid == header.kid)
+    };
+    let is_signed = |key: &JsonWebKey| key.verify(&header.alg, message.as_bytes(), &signature).is_some();
     if header.crit.is_some() || !keys.keys.iter().filter(fits).any(is_signed) {
-        return Err("no key of the provider has signed it with RS256 or ES256");
+        return Err("no key of the provider has signed the token with RS256 or ES256");
     }
-    let claims: Map<String, Value> = decode(claims).ok_or("it has no claims")?;
+    let claims: Map<String, Value> = decode(claims).ok_or("malformed claims")?;
     let is = |name: &str, value: &str| claims.get(name).and_then(Value::as_str) == Some(value);
     let time = |name: &str| claims.get(name).and_then(Value::as_f64).map(|seconds| seconds as i64);
     let (audience, second) = (claims.get("aud"), now.as_second());
@@ -73,23 +74,23 @@ pub fn verify(
         audience => audience.is_some_and(|one| one == expected.client_id),
     };
     if !is("iss", expected.issuer) {
-        Err("it is from another issuer")
+        Err("the token is from another issuer")
     } else if !is_for_us
         || (has_other_audience || claims.contains_key("azp")) && !is("azp", expected.client_id)
     {
-        Err("it is for another client")
+        Err("the token is for another client")
     } else if !is("nonce", expected.nonce) {
-        Err("it is from another attempt to sign in")
+        Err("the token is from another attempt to sign in")
     } else if time("exp").is_none_or(|at| at + SKEW <= second) {
-        Err("it has expired")
+        Err("the token has expired")
     } else if [time("iat"), time("nbf")].into_iter().flatten().any(|at| at - SKEW > second) {
-        Err("it is from the future; check the clocks")
+        Err("the token is not valid yet; check the clocks")
     } else {
         Ok(claims)
     }
 }
 
-impl Key {
+impl JsonWebKey {
     /// Returns `Some` if this key has signed the message.
     fn verify(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> Option<()> {
         let number = |text: &Option<String>| URL_SAFE_NO_PAD.decode(text.as_deref()?).ok();

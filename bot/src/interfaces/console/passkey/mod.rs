@@ -7,8 +7,8 @@ use super::assets;
 use super::draw::layout::{Here, page};
 use super::draw::parts::{cluster_badge, time};
 use super::draw::{icon, layout};
-use super::form::Signed;
-use super::problem::Problem;
+use super::form::VerifiedForm;
+use super::problem::ErrorPage;
 use super::viewer::Viewer;
 use crate::{
     app::App,
@@ -24,12 +24,12 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::Timestamp;
 use ledger::{Decision, Passkey, RequestId, RequestView, Verdict};
 use maud::{Markup, html};
-use proof::Statement;
+use proof::PasskeyStatement;
 use reqwest::Url;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
-const NO_SUCH: Problem = Problem::NotFound("This request does not exist.");
+const NO_SUCH: ErrorPage = ErrorPage::NotFound("This request does not exist.");
 /// The purpose of the challenge that adds a new passkey.
 const ADD: &str = "add";
 /// Maximum number of passkeys per person.
@@ -41,14 +41,14 @@ struct Use {
     id: String,
     signature: String,
     #[serde(flatten)]
-    statement: Statement,
+    statement: PasskeyStatement,
 }
 
 /// Returns the console's URL as the browser sees it.
-fn console(app: &App, headers: &HeaderMap) -> Result<Url, Problem> {
+fn console(app: &App, headers: &HeaderMap) -> Result<Url, ErrorPage> {
     let host = headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let address = app.config.server.public_url.clone().unwrap_or_else(|| format!("http://{host}"));
-    Url::parse(&address).map_err(|_| Problem::Bad("The browser sent no valid Host header.".into()))
+    Url::parse(&address).map_err(|_| ErrorPage::Bad("The browser sent no valid Host header.".into()))
 }
 
 /// Returns the challenge for a passkey. It is bound to a purpose and to the session of the viewer.
@@ -57,17 +57,17 @@ fn challenge(viewer: &Viewer, about: &str) -> String {
 }
 
 /// Verifies the response of one of the viewer's passkeys, and stores its new counter.
-async fn check(app: &App, viewer: &Viewer, used: &Use, about: &str, console: &Url) -> Result<(), Problem> {
+async fn check(app: &App, viewer: &Viewer, used: &Use, about: &str, console: &Url) -> Result<(), ErrorPage> {
     let person = viewer.who().person;
     let known = app.ledger.passkeys(&person).await?;
     let known = known.iter().find(|known| known.id == used.id);
-    let known = known.ok_or_else(|| Problem::Bad("This passkey is not one of yours.".into()))?;
+    let known = known.ok_or_else(|| ErrorPage::Bad("This passkey is not one of yours.".into()))?;
     let checked = used.statement.verify(&used.signature, known, &challenge(viewer, about), console);
-    let checked = checked.map_err(|why| Problem::Bad(why.into()))?;
+    let checked = checked.map_err(|why| ErrorPage::Bad(why.into()))?;
     match app.ledger.count_passkey(&person, &checked).await? {
         true => Ok(()),
-        false => Err(Problem::Bad(
-            "Somebody may have copied this passkey, because its counter is too low. Use another one.".into(),
+        false => Err(ErrorPage::Bad(
+            "This passkey may have been copied: its signature counter is too low. Use another one.".into(),
         )),
     }
 }
@@ -90,7 +90,7 @@ fn form(viewer: &Viewer, about: &str, known: &[Passkey], person: Option<&str>, r
 }
 
 /// Handles `GET /passkeys`.
-pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Markup, Problem> {
+pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Markup, ErrorPage> {
     let known = app.ledger.passkeys(&viewer.who().person).await?;
     let add = html! { button.button.primary { "Add a passkey" } };
     Ok(page(
@@ -101,7 +101,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Marku
             h1 { "Passkeys" }
             p { "Some changes can be approved only with a passkey: your fingerprint, your face, or a key with a PIN." }
             ul { @for passkey in &known { li data-known-passkey { "Added " (time(passkey.added_at)) } } }
-            @if !known.is_empty() { p.small { "To add another one, your browser first asks for one of these." } }
+            @if !known.is_empty() { p.small { "To add a passkey, you must first confirm with an existing one." } }
             (form(&viewer, ADD, &known, Some(&viewer.name), add))
         },
     ))
@@ -121,26 +121,30 @@ pub(super) struct NewPasskeyForm {
 pub(super) async fn add(
     State(app): State<App>,
     headers: HeaderMap,
-    Signed(viewer, add): Signed<NewPasskeyForm>,
-) -> Result<Redirect, Problem> {
+    VerifiedForm(viewer, add): VerifiedForm<NewPasskeyForm>,
+) -> Result<Redirect, ErrorPage> {
     let (person, console) = (viewer.who().person, console(&app, &headers)?);
     let count = app.ledger.passkeys(&person).await?.len();
-    if count >= MOST || add.new_id.len() > 1_400 {
-        return Err(Problem::Bad(format!("A person can have {MOST} passkeys.")));
+    if add.new_id.len() > 1_400 {
+        return Err(ErrorPage::Bad("The id of this passkey is too long. Use another device.".into()));
+    }
+    if count >= MOST {
+        return Err(ErrorPage::Bad(format!("A person can have at most {MOST} passkeys.")));
     }
     if count > 0 {
         check(&app, &viewer, &add.used, ADD, &console).await?;
     }
-    let statement = Statement { client_data: add.new_client_data, authenticator: add.new_authenticator };
+    let statement =
+        PasskeyStatement { client_data: add.new_client_data, authenticator: add.new_authenticator };
     let made = statement.new_key(&add.new_key, &challenge(&viewer, ADD), &console);
-    let (key, counter) = made.map_err(|why| Problem::Bad(why.into()))?;
+    let (key, counter) = made.map_err(|why| ErrorPage::Bad(why.into()))?;
     let passkey = Passkey { id: add.new_id, key, counter, added_at: Timestamp::now() };
     app.ledger.add_passkey(&person, &viewer.actor, &passkey).await?;
     notify_passkey(&app, &person, &passkey.id).await?;
     Ok(Redirect::to("/passkeys"))
 }
 
-async fn readable(app: &App, viewer: &Viewer, id: &str) -> Result<RequestView, Problem> {
+async fn readable(app: &App, viewer: &Viewer, id: &str) -> Result<RequestView, ErrorPage> {
     let id: RequestId = id.parse().map_err(|_| NO_SUCH)?;
     app.view_for(&viewer.who(), id, Timestamp::now()).await?.ok_or(NO_SUCH)
 }
@@ -151,7 +155,7 @@ pub(super) async fn question(
     State(app): State<App>,
     viewer: Viewer,
     Path(id): Path<String>,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     let request = readable(&app, &viewer, &id).await?.request;
     let known = app.ledger.passkeys(&viewer.who().person).await?;
     let (plan, digest) = (&request.plan, request.digest.to_string());
@@ -192,10 +196,11 @@ pub(super) async fn approve(
     State(app): State<App>,
     Path(id): Path<String>,
     headers: HeaderMap,
-    Signed(viewer, form): Signed<PasskeyApproval>,
-) -> Result<Redirect, Problem> {
+    VerifiedForm(viewer, form): VerifiedForm<PasskeyApproval>,
+) -> Result<Redirect, ErrorPage> {
     let request = readable(&app, &viewer, &id).await?.request;
-    let digest = form.digest.parse().map_err(|_| Problem::Bad("The form has no valid plan.".into()))?;
+    let digest =
+        form.digest.parse().map_err(|_| ErrorPage::Bad("The form is invalid. Reload the page.".into()))?;
     check(&app, &viewer, &form.used, &format!("{} {}", request.id, form.digest), &console(&app, &headers)?)
         .await?;
     app.ledger.confirm_with_passkey(request.id, &viewer.who().person, &digest).await?;
@@ -208,7 +213,7 @@ pub(super) async fn approve(
         typed: form.typed,
     };
     match vote(&app, &ballot, Timestamp::now()).await? {
-        Reply::Refused(refusal) => Err(Problem::Bad(refusal.to_string())),
+        Reply::Refused(refusal) => Err(ErrorPage::Bad(refusal.to_string())),
         _ => Ok(Redirect::to(&format!("/requests/{}", request.id))),
     }
 }

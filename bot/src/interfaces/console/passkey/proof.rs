@@ -20,7 +20,7 @@ const P256: [u8; 26] = [
 
 /// The signed data from the browser and the passkey, in Base64url.
 #[derive(Deserialize)]
-pub struct Statement {
+pub struct PasskeyStatement {
     pub client_data: String,
     pub authenticator: String,
 }
@@ -36,7 +36,7 @@ fn bytes(text: &str) -> Result<Vec<u8>, &'static str> {
     URL_SAFE_NO_PAD.decode(text).map_err(|_| "The passkey's answer is not valid. Load the page again.")
 }
 
-impl Statement {
+impl PasskeyStatement {
     /// Verifies the data and returns the passkey's counter. `kind` is `webauthn.create` or
     /// `webauthn.get`.
     fn counter(&self, kind: &str, challenge: &str, console: &Url) -> Result<u32, &'static str> {
@@ -47,14 +47,14 @@ impl Statement {
         let (Some(site), Some(&flags), Some(counter)) =
             (authenticator.get(..32), authenticator.get(32), authenticator.get(33..37))
         else {
-            return Err("The answer of the passkey is not complete.");
+            return Err("The passkey's answer is incomplete. Load the page again.");
         };
         if said.r#type != kind || said.challenge != challenge {
-            Err("This answer belongs to another question. Load the page again.")
+            Err("The passkey confirmed a different action. Load the page again.")
         } else if said.origin != console.origin().ascii_serialization() || site != host.as_slice() {
             Err("The passkey was used on another site.")
         } else if flags & CHECKED != CHECKED {
-            Err("The passkey did not check who uses it. Use one with a fingerprint or a PIN.")
+            Err("The passkey did not verify your identity. Use a passkey with a fingerprint or a PIN.")
         } else {
             Ok(u32::from_be_bytes(counter.try_into().unwrap_or_default()))
         }
@@ -96,10 +96,10 @@ mod tests {
     use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
     use serde_json::json;
 
-    fn statement(kind: &str, challenge: &str, origin: &str, host: &str, flags: u8) -> Statement {
+    fn statement(kind: &str, challenge: &str, origin: &str, host: &str, flags: u8) -> PasskeyStatement {
         let said = json!({"type": kind, "challenge": challenge, "origin": origin, "crossOrigin": false});
         let authenticator = [Sha256::digest(host).as_slice(), &[flags], &7u32.to_be_bytes()].concat();
-        Statement {
+        PasskeyStatement {
             client_data: URL_SAFE_NO_PAD.encode(said.to_string()),
             authenticator: URL_SAFE_NO_PAD.encode(authenticator),
         }
@@ -119,7 +119,7 @@ mod tests {
         assert!(made.new_key(&spki[4..], "c1", &console).is_err());
         let passkey = Passkey { id: "k".into(), key: point, counter, added_at: Timestamp::UNIX_EPOCH };
 
-        let use_of = |statement: &Statement| {
+        let use_of = |statement: &PasskeyStatement| {
             let parts = [&statement.authenticator, &statement.client_data].map(|text| bytes(text).unwrap());
             let message = [parts[0].clone(), Sha256::digest(&parts[1]).to_vec()].concat();
             let signature = URL_SAFE_NO_PAD.encode(key.sign(&random, &message).unwrap());

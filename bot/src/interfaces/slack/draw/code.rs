@@ -9,7 +9,7 @@ const FENCE: usize = 2 * "```\n".len();
 
 /// The part of a long text that the card shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keep {
+pub enum VisiblePart {
     /// The beginning, for diffs and tables.
     Beginning,
     /// The end, for logs.
@@ -18,7 +18,7 @@ pub enum Keep {
 
 /// Splits a text into code blocks that each fit into a section, with at most `room` characters in
 /// total. Also returns whether it left out a part of the text.
-pub fn fenced(text: &str, room: usize, keep: Keep) -> (Vec<String>, bool) {
+pub fn fenced(text: &str, room: usize, keep: VisiblePart) -> (Vec<String>, bool) {
     let text = unfenced(&visible::block(text.trim_end()));
     let (text, missing) = fit(&text, room, keep);
     let mut blocks = Vec::new();
@@ -47,18 +47,18 @@ pub fn fenced(text: &str, room: usize, keep: Keep) -> (Vec<String>, bool) {
 
 /// Shortens a text so that its escaped form has at most `room` characters. Cuts at a line break if
 /// there is one. Also returns whether it left out a part of the text.
-fn fit(text: &str, room: usize, keep: Keep) -> (String, bool) {
+fn fit(text: &str, room: usize, keep: VisiblePart) -> (String, bool) {
     if limit::total(text) <= room {
         return (text.to_string(), false);
     }
     let room = room.saturating_sub("…\n".len());
     let kept = match keep {
-        Keep::Beginning => {
+        VisiblePart::Beginning => {
             let (_, rest) = prefix(text, room);
             let fits = &text[..text.len() - rest.len()];
             format!("{}…", fits.rfind('\n').map_or(fits, |end| &fits[..=end]))
         }
-        Keep::End => {
+        VisiblePart::End => {
             let mut used = 0;
             let start = text.char_indices().rev().take_while(|(_, c)| {
                 used += limit::total(c.encode_utf8(&mut [0; 4]));
@@ -102,24 +102,24 @@ mod tests {
 
     #[test]
     fn a_text_cannot_end_its_code_block() {
-        let (blocks, missing) = fenced("a\n```\n<!here>\n````", 999, Keep::Beginning);
+        let (blocks, missing) = fenced("a\n```\n<!here>\n````", 999, VisiblePart::Beginning);
         assert_eq!((blocks, missing), (vec!["```\na\nˋˋˋ\n&lt;!here&gt;\nˋˋˋˋ\n```".into()], false));
-        assert_eq!(fenced("ends with ``", 999, Keep::Beginning).0, ["```\nends with ``\n```"]);
+        assert_eq!(fenced("ends with ``", 999, VisiblePart::Beginning).0, ["```\nends with ``\n```"]);
     }
 
     #[test]
     fn a_long_log_shows_its_end_and_a_long_diff_its_beginning() {
         let text: String = (0..50).map(|n| format!("line {n}\n")).collect();
-        let (beginning, missing) = fenced(&text, 40, Keep::Beginning);
+        let (beginning, missing) = fenced(&text, 40, VisiblePart::Beginning);
         assert!(missing && beginning[0].starts_with("```\nline 0\n") && beginning[0].ends_with("…\n```"));
-        let (end, missing) = fenced(&text, 40, Keep::End);
+        let (end, missing) = fenced(&text, 40, VisiblePart::End);
         assert!(missing && end[0].starts_with("```\n…\n") && end[0].ends_with("line 49\n```"), "{end:?}");
     }
 
     proptest! {
         #[test]
         fn every_code_block_fits_and_nothing_is_lost(text in "([a-z<>&`🚀]{0,900}\n?){0,12}", room in 0..9000usize) {
-            let (blocks, missing) = fenced(&text, room, Keep::Beginning);
+            let (blocks, missing) = fenced(&text, room, VisiblePart::Beginning);
             let mut all = 0;
             for block in &blocks {
                 prop_assert!(limit::length(block) <= SECTION, "{}", limit::length(block));

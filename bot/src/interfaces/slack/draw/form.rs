@@ -3,14 +3,14 @@
 use super::{limit, plain_text};
 use crate::cards::quoted;
 use crate::interfaces::slack::interaction::{FORM, INPUT};
-use crate::interfaces::slack::received::{Form, Memo};
+use crate::interfaces::slack::received::{ConfirmationForm, Memo};
 use slack_morphism::prelude::*;
 
 /// Maximum length of a reason, the same as in the console.
 const REASON: u64 = 500;
 const NAME: u64 = 100;
 
-pub fn form(asked: &Form) -> SlackView {
+pub fn form(asked: &ConfirmationForm) -> SlackView {
     let verb = asked.action.verb();
     // No button asks for both a reason and a cluster's name.
     let (label, hint, most) = match asked.action.wants_reason() {

@@ -17,7 +17,7 @@ use crate::{
     cards::{Button, Card, Piece, Table, draw, pieces, quoted, visible},
     interfaces::button::ButtonAction,
 };
-use code::Keep;
+use code::VisiblePart;
 use parts::{mark, plain, plain_text};
 use slack_morphism::prelude::*;
 use std::collections::BTreeSet;
@@ -73,17 +73,21 @@ pub fn message(card: &Card, address: impl Fn(&str) -> String, picture: Option<&S
         drawing.incident(&incident, &address);
     }
     drawing.fields(details);
-    // Draw the steps before the log that they follow, because they matter more than a complete log.
+    // Reserve space for the steps first. They appear below the log, but matter more than its
+    // length.
     let mut below = Drawing { blocks: Vec::new(), left: drawing.left, cut: false };
     below.steps(card);
     drawing.left = below.left.saturating_sub(FOOTER_ROOM);
     if let Some(table) = &card.table {
-        drawing.code(&table.columns(), Keep::Beginning);
+        drawing.code(&table.columns(), VisiblePart::Beginning);
         drawing.links(table, &address);
     }
     drawing.picture(card, picture);
     if let Some(code) = &card.code {
-        drawing.code(&code.text, if code.language == "diff" { Keep::Beginning } else { Keep::End });
+        drawing.code(
+            &code.text,
+            if code.language == "diff" { VisiblePart::Beginning } else { VisiblePart::End },
+        );
     }
     drawing.cut |= below.cut;
     drawing.blocks.append(&mut below.blocks);
@@ -178,7 +182,7 @@ impl Drawing {
         }
     }
 
-    fn code(&mut self, text: &str, keep: Keep) {
+    fn code(&mut self, text: &str, keep: VisiblePart) {
         // Reserve blocks for the links, picture, steps, buttons and footer that follow.
         let places = limit::BLOCKS.saturating_sub(self.blocks.len() + 6);
         let (mut blocks, missing) = code::fenced(text, self.left, keep);
@@ -275,7 +279,9 @@ impl Drawing {
                 elements
                     .push(SlackBlockMarkDownText::new(format!("<{link}|{says}>")).with_verbatim(true).into());
             }
-            _ if self.cut => elements.push(plain("Shortened; ask for less to see the rest.".into()).into()),
+            _ if self.cut => {
+                elements.push(plain("Shortened; narrow the query to see the rest.".into()).into())
+            }
             _ => {}
         }
         if !elements.is_empty() {

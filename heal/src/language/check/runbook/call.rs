@@ -26,7 +26,7 @@ impl Checker<'_> {
         match (name.value.as_str(), arguments) {
             ("http", [(None, method), (None, address), ..]) => {
                 if !matches!(&method.value, Part::Text(method) if METHODS.contains(&method.as_str())) {
-                    self.error(method.span, "this is not a method of HTTP", suggest::one_of(METHODS));
+                    self.error(method.span, "this is not an HTTP method", suggest::one_of(METHODS));
                 }
                 self.address(address);
             }

@@ -73,7 +73,7 @@ impl Checker<'_> {
                     self.define(name);
                 }
                 Clause::When(condition, _) => self.formula(condition),
-                Clause::RevertAfter(time) => self.time(time, "the changes last", MONTH),
+                Clause::RevertAfter(time) => self.time(time, "the time after `revert after`", MONTH),
                 _ => {}
             }
         }

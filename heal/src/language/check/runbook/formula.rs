@@ -33,7 +33,7 @@ static FUNCTIONS: [(&str, RangeInclusive<usize>); 13] = [
     ("time", 0..=0),
 ];
 
-/// Shells and interpreters, with the letters of their options that code follows.
+/// Shells and interpreters, with the option letters that take code, such as `c` for `sh -c`.
 const INTERPRETERS: [(&str, &str); 13] = [
     ("sh", "c"),
     ("bash", "c"),
@@ -144,7 +144,8 @@ impl Checker<'_> {
     pub fn answer_in(&self, term: &Term) -> Option<(String, Span)> {
         match &term.value {
             Part::Name(name) if self.answers.contains_key(name) => Some((name.clone(), term.span)),
-            // Such a name can be part of the address: `get("alertmanager/api/v2/silence/$id")`.
+            // A value from the run can also be part of an address:
+            // `get("alertmanager/api/v2/silence/$id")`.
             Part::Call(call, arguments) if call.value == "get" => {
                 let Part::Text(address) = &arguments.first()?.value else { return None };
                 let name = template::names(address).find(|name| self.answers.contains_key(*name))?;
@@ -155,8 +156,8 @@ impl Checker<'_> {
     }
 }
 
-/// Returns the part of a command that a shell or interpreter executes as code, unless it is a text.
-/// Other programs can come first: `["timeout", "5", "sh", "-ec", code]`.
+/// Returns the argument that a shell or interpreter executes as code, unless it is a string
+/// literal. Other programs can come first: `["timeout", "5", "sh", "-ec", code]`.
 fn executed(words: &[Term]) -> Option<&Term> {
     let (mut letters, mut is_code) = (None, false);
     for word in words {
@@ -170,7 +171,7 @@ fn executed(words: &[Term]) -> Option<&Term> {
             is_code |= letters.is_some_and(|letters| is_for_code(option, letters));
             continue;
         }
-        // `python3.12` is `python`.
+        // Ignore the version: treat `python3.12` as `python`.
         let name = text.rsplit('/').next().unwrap_or_default();
         let name = name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
         match INTERPRETERS.iter().find(|(known, _)| *known == name) {
@@ -184,7 +185,7 @@ fn executed(words: &[Term]) -> Option<&Term> {
     None
 }
 
-/// Whether code follows an option, which is given without its first dash.
+/// Whether the argument after this option is code. `option` excludes the first dash.
 fn is_for_code(option: &str, letters: &str) -> bool {
     match option.strip_prefix('-') {
         Some(name) => ["eval", "print", "command"].contains(&name),

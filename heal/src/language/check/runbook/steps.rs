@@ -18,7 +18,7 @@ impl Checker<'_> {
     /// Checks a list of steps. Names that these steps define are not visible after the list.
     pub fn steps(&mut self, steps: &List<Statement>, is_repeated: bool) {
         if steps.items.is_empty() {
-            self.error(steps.span, "nothing happens here", "add a step, or remove this");
+            self.error(steps.span, "this block has no steps", "add a step, or remove the block");
         }
         let outside = self.names.clone();
         for step in steps.items.iter().map(|item| &item.value) {
@@ -49,7 +49,7 @@ impl Checker<'_> {
                 }
             }
             Statement::Approve { from: _, within, show } => {
-                self.time(within, "the time to approve", MONTH);
+                self.time(within, "the time after `within`", MONTH);
                 show.iter().for_each(|show| self.formula(show));
                 if is_repeated {
                     let help = "put it before the `for each`";
@@ -71,7 +71,7 @@ impl Checker<'_> {
                 self.steps(steps, is_repeated);
                 for span in steps.items.iter().filter_map(|item| not_for_stops(&item.value)) {
                     let help = "use `set`, `delete`, `http`, `notify` and `wait`";
-                    self.error(span, "this is not possible when a run stops", help);
+                    self.error(span, "this step is not allowed inside `on stop`", help);
                 }
             }
             Statement::Each { name, items, at_once, may_fail: _, steps } => {
@@ -89,7 +89,7 @@ impl Checker<'_> {
                 self.call(name, arguments);
                 let Some(binds) = binds else { return };
                 if !matches!(name.value.as_str(), "create" | "http" | "script") {
-                    let help = "only `create(…)`, `http(…)` and `script(…)` have one";
+                    let help = "only `create(…)`, `http(…)` and `script(…)` have a result";
                     self.error(binds.span, format!("`{}` has no result", shown(&name.value)), help);
                 }
                 self.define(binds);

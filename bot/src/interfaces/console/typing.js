@@ -1,0 +1,168 @@
+// The command line of a room, with completion and history.
+"use strict";
+(() => {
+  const { find, all, parse, localise, post, fault, nextKey, upsert } = window.petrel;
+  const messages = find("#messages");
+
+  // --- A list of completions for a text field. The arrow keys select one, Tab and Enter insert it,
+  // and Escape closes the list. `ask` returns the completions, and `take` inserts one. Without a
+  // selection, Tab inserts the first one, or calls `extend` with all.
+  const offer = (field, list, ask, take, extend) => {
+    let found = [], chosen = -1, asked = 0, wait = 0;
+    const expand = (is) => { if (field.hasAttribute("aria-expanded")) field.setAttribute("aria-expanded", String(is)); };
+    const close = () => {
+      clearTimeout(wait);
+      asked++; found = []; chosen = -1;
+      list.hidden = true;
+      list.replaceChildren();
+      expand(false);
+      field.removeAttribute("aria-activedescendant");
+    };
+    const choose = (index) => {
+      chosen = index;
+      for (const [at, item] of [...list.children].entries()) {
+        item.setAttribute("aria-selected", String(at === index));
+        if (at === index) { item.scrollIntoView({ block: "nearest" }); field.setAttribute("aria-activedescendant", item.id); }
+      }
+    };
+    const pick = (index) => { const choice = found[index]; close(); take(choice); };
+    const draw = (choice, at) => {
+      const item = document.createElement("li"), word = document.createElement("code"), help = document.createElement("span");
+      item.id = `option-${at}`;
+      item.setAttribute("role", "option");
+      item.setAttribute("aria-selected", "false");
+      word.textContent = choice.word;
+      help.textContent = choice.help;
+      item.append(word, help);
+      item.addEventListener("mousedown", (event) => { event.preventDefault(); pick(at); });
+      return item;
+    };
+    const suggest = (wanted) => {
+      clearTimeout(wait);
+      const mine = ++asked;
+      wait = setTimeout(async () => {
+        const next = await ask(wanted);
+        if (!next || mine !== asked) return;
+        found = next; chosen = -1;
+        list.replaceChildren(...found.map(draw));
+        list.hidden = found.length === 0;
+        expand(found.length > 0);
+        field.removeAttribute("aria-activedescendant");
+      }, 60);
+    };
+    // Handles a key. Returns whether the list has used it.
+    const key = (event) => {
+      const up = event.key === "ArrowUp", down = event.key === "ArrowDown";
+      if (event.key === " " && event.ctrlKey) {
+        suggest(true);
+      } else if (list.hidden) {
+        return false;
+      } else if (up || down) {
+        // Ignore late answers while the reader selects. Otherwise Enter could insert another word.
+        clearTimeout(wait); asked++;
+        const last = found.length - 1;
+        if (down) choose(chosen === last ? 0 : chosen + 1);
+        else choose(chosen <= 0 ? last : chosen - 1);
+      } else if (event.key === "Tab" && !event.shiftKey) {
+        if (extend && chosen < 0 && found.length > 1) extend(found);
+        else pick(Math.max(chosen, 0));
+      } else if (event.key === "Enter" && chosen >= 0) {
+        pick(chosen);
+      } else if (event.key === "Escape") {
+        close();
+      } else {
+        return false;
+      }
+      event.preventDefault();
+      return true;
+    };
+    field.addEventListener("blur", close);
+    return { close, suggest, key };
+  };
+  window.petrel.offer = offer; // For forms.js.
+
+  // --- The command line.
+  const composer = find("form[data-composer]");
+  if (!composer) return;
+  const input = composer.elements.namedItem("text");
+  const lines = all("[data-message][data-mine] [data-line]").map((line) => line.textContent);
+  let past = lines.length, draft = "";
+  const put = (text) => { input.value = text; input.setSelectionRange(text.length, text.length); };
+
+  // Sends a typed command or the command of a button. Returns whether the server has accepted it.
+  const send = async (form, text) => {
+    const pending = find("#pending").content.firstElementChild.cloneNode(true);
+    find("[data-line]", pending).textContent = text;
+    find(".welcome")?.remove();
+    messages.append(pending);
+    find(".stream").scrollTop = 0;
+    const answer = post(form);
+    nextKey(form);
+    try {
+      const said = await answer;
+      if (said?.line) upsert(parse(said.line));
+      pending.remove();
+      if (said?.whisper) { const whisper = parse(said.whisper); localise(whisper); messages.append(whisper); }
+      return true;
+    } catch (error) {
+      find(".said", pending)?.append(fault(error));
+      pending.classList.remove("pending");
+      pending.removeAttribute("data-pending");
+      return false;
+    }
+  };
+  composer.addEventListener("submit", async (event) => {
+    event.preventDefault();
+    const text = input.value.trim();
+    if (!text) return;
+    options.close();
+    lines.push(text);
+    past = lines.length;
+    const key = composer.elements.namedItem("key"), used = key.value, sent = send(composer, text);
+    put("");
+    // Keep the idempotency key, so that a retry does not run the command twice.
+    if (!await sent && !input.value) { put(text); key.value = used; }
+  });
+  document.addEventListener("submit", (event) => {
+    const form = event.target;
+    if (!form.matches("form.command")) return;
+    event.preventDefault();
+    send(form, form.elements.namedItem("text").value);
+    form.closest("[data-whisper]")?.remove(); // Remove the error message.
+  });
+
+  // The text after the cursor.
+  const rest = () => input.value.slice(input.selectionStart);
+  const complete = async () => {
+    const query = new URLSearchParams({ room: composer.elements.namedItem("room").value, text: input.value.slice(0, input.selectionStart), rest: rest() });
+    const answer = await fetch(`/complete?${query}`, { headers: { Accept: "application/json" } }).catch(() => null);
+    return answer?.ok && (await answer.json()).filter((option) => option.line.trimEnd() !== input.value.trimEnd());
+  };
+  const insert = ({ line }) => {
+    input.value = line + rest();
+    input.setSelectionRange(line.length, line.length);
+    options.suggest();
+  };
+  // Inserts only what all completions have in common, so that Tab never chooses a cluster.
+  const extend = (found) => {
+    let { line } = found[0];
+    while (!found.every((other) => other.line.startsWith(line))) line = line.slice(0, -1);
+    if (line.length > input.selectionStart) insert({ line });
+  };
+  const options = offer(input, find("#options"), complete, insert, extend);
+  input.addEventListener("input", () => { past = lines.length; if (input.value.trim()) options.suggest(); else options.close(); });
+  input.addEventListener("keydown", (event) => {
+    if (event.isComposing || options.key(event)) return;
+    const up = event.key === "ArrowUp", down = event.key === "ArrowDown";
+    if (up && past > 0) {
+      event.preventDefault();
+      if (past === lines.length) draft = input.value;
+      put(lines[--past]);
+    } else if (down && past < lines.length) {
+      event.preventDefault();
+      past++;
+      put(past === lines.length ? draft : lines[past]);
+    }
+  });
+  if (matchMedia("(pointer: fine)").matches) input.focus();
+})();
