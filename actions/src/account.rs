@@ -226,6 +226,6 @@ mod tests {
         let all = std::env::join_paths([file("missing"), file("staging"), file("prod")]).unwrap();
         assert_eq!(file_with("prod", Path::new(&all)), Ok(file("prod")));
         let error = file_with("prdo", Path::new(&all)).unwrap_err();
-        assert!(error.ends_with("; there are staging, prod"), "{error}");
+        assert!(error.ends_with("; available contexts: staging, prod"), "{error}");
     }
 }

@@ -2,11 +2,13 @@
 //! The gate makes a plan, asks the policy, and stores the request in one transaction.
 
 mod answer;
+mod explain;
 mod pull_request;
 mod stored;
 mod temporary;
 mod vote;
 
+pub use explain::Explanation;
 pub(crate) use stored::{may_read, start};
 pub use vote::Ballot;
 
@@ -17,8 +19,8 @@ use crate::secret::hide_typed;
 use crate::{catalogue, cluster, gitops, identity, trace};
 use jiff::Timestamp;
 use ledger::{
-    Activity, Actor, Ask, Decided, Decision, Ledger, LedgerError, MaskedPlan, Person, Place, Plan, Refusal,
-    Related, Request, RequestId, Shown, Stored,
+    Activity, Actor, Ask, Decided, Decision, Ledger, LedgerError, Person, Place, Plan, Refusal, Related,
+    Request, RequestId, Shown, Stored,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -52,16 +54,6 @@ pub enum Submitted {
     Nothing(String),
     /// The identity or the action is unknown.
     Refused(Refusal),
-}
-
-/// What the policy would decide about a request.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Explanation {
-    Decided(Box<MaskedPlan>, Explained),
-    /// The policy refuses every possible plan, so the gate made no plan.
-    Refused(Explained),
-    /// No plan is possible. The text says why.
-    NoPlan(String),
 }
 
 /// The plan of a request, and what the policy needs to decide about it.
@@ -209,33 +201,6 @@ impl Gate {
                 }
             }
         }
-    }
-
-    /// Returns what [`Gate::submit`] would decide. Writes nothing.
-    pub async fn explain(&self, ask: &Ask, now: Timestamp) -> Result<Explanation, LedgerError> {
-        let policy = self.policy.current();
-        let Some(who) = identity::who(&policy, &self.ledger, &ask.actor).await? else {
-            return Ok(Explanation::NoPlan(stranger(&policy, &ask.actor).to_string()));
-        };
-        let target = cluster::exact(ask.target.clone());
-        let ask = &Ask { person: who.person.clone(), target, ..ask.clone() };
-        Ok(match self.plan(RequestId::new(), ask, &ask.parameters, &who, &policy, now).await {
-            Ok(PlannedRequest { cluster, shown, activity, .. }) => {
-                let asked = RequestFacts {
-                    who: &who,
-                    ask,
-                    cluster_labels: cluster.labels(),
-                    activity: &activity,
-                    now,
-                };
-                let explained = policy.decide(Facts { asked, plan: &shown.plan });
-                Explanation::Decided(Box::new(shown.plan), explained)
-            }
-            Err(Unplanned::NoPlan(why) | Unplanned::Nothing(why)) => Explanation::NoPlan(why),
-            Err(Unplanned::Unknown(refusal)) => Explanation::NoPlan(refusal.to_string()),
-            Err(Unplanned::Refused(explained)) => Explanation::Refused(explained),
-            Err(Unplanned::Ledger(error)) => return Err(error),
-        })
     }
 
     /// Returns true if planning this request again gives the same plan. Writes nothing.

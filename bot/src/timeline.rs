@@ -14,8 +14,8 @@ use heal::{
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    ClusterEvent, EventSearch, InventoryFilter, Ledger, LedgerError, ObjectVersion, Request, RequestFilter,
-    RequestId, RequestState, Target, VersionFilter, family,
+    ChangedField, ClusterEvent, EventSearch, InventoryFilter, Ledger, LedgerError, ObjectVersion, Request,
+    RequestFilter, RequestId, RequestState, Target, VersionFilter, family,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -199,7 +199,7 @@ struct Dependencies {
     nodes: BTreeSet<String>,
 }
 
-async fn parts(
+async fn dependencies(
     ledger: &Ledger,
     subject: &TimelineSubject,
     since: Timestamp,
@@ -231,7 +231,7 @@ async fn changes(
     subject: &TimelineSubject,
     since: Timestamp,
 ) -> Result<Vec<Moment>, LedgerError> {
-    let Dependencies { config_maps, nodes } = parts(ledger, subject, since).await?;
+    let Dependencies { config_maps, nodes } = dependencies(ledger, subject, since).await?;
     let all = VersionFilter {
         cluster: subject.cluster.clone(),
         namespace: subject.namespace.clone(),
@@ -268,7 +268,8 @@ async fn changes(
         is_here && tone(request).is_some()
     });
     let is_release = |version: &ObjectVersion| {
-        let is_of_pods = |change: &String| !change.starts_with("replicas") && !change.contains("annotations");
+        let is_of_pods =
+            |change: &String| matches!(ChangedField::of(change), ChangedField::Image | ChangedField::Other);
         subject.is(&version.kind, &version.name) && version.changes.iter().any(is_of_pods)
     };
     let mut found = Vec::new();
@@ -310,8 +311,10 @@ async fn changes(
 /// Joins the descriptions of changes. Omits changed annotations if anything else has changed. The
 /// command `versions` shows all changes.
 fn in_one_line(changes: &[String]) -> String {
-    let (notes, others): (Vec<&str>, Vec<&str>) =
-        changes.iter().map(String::as_str).partition(|change| change.contains("annotations"));
+    let (notes, others): (Vec<&str>, Vec<&str>) = changes
+        .iter()
+        .map(String::as_str)
+        .partition(|change| ChangedField::of(change) == ChangedField::Annotation);
     if others.is_empty() { notes.join(", ") } else { others.join(", ") }
 }
 

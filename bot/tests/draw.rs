@@ -262,7 +262,7 @@ states! {
         votes: vec![vote("bob", Verdict::Deny, Some("not during the sale"))],
         ..view(request(ask(), needs(1, false)).vote(&[], &vote("bob", Verdict::Deny, Some("not during the sale"))).unwrap())
     };
-    expired: view(request(ask(), needs(1, false)).expire(at(1801)).unwrap());
+    expired: view(request(ask(), needs(1, false)).expire(None, at(1801)).unwrap());
     cancelled: view(request(ask(), needs(1, false)).cancel(&"console:ann".parse().unwrap(), Some("changed my mind"), at(5)).unwrap());
     failed: with_run(
         started().end(Ended::Failed("the cluster refuses this as invalid: quota exceeded; nothing was changed".into()), at(70)).unwrap(),

@@ -122,6 +122,17 @@ fn a_change_can_start_later_unless_it_breaks_the_glass() {
 }
 
 #[test]
+fn help_names_the_time_zone_of_a_planned_start_and_who_learns_of_break_glass() {
+    for (line, text) in [
+        ("restart --help", "in the policy's timezone"),
+        ("maintenance --help", "in the policy's timezone"),
+        ("break-glass --help", "Petrel calls nobody"),
+    ] {
+        assert!(wrong(line).contains(text), "{}", wrong(line));
+    }
+}
+
+#[test]
 fn errors_point_at_the_wrong_word() {
     let lines = [
         "scael deploy/checkout 6 -n shop -c prod-eu",
@@ -159,7 +170,6 @@ fn changes_in_kubectls_words_get_the_same_command_of_petrel() {
         ("kubectl delete pod web-1", "delete-pod web-1"),
         ("kubectl rollout status deploy/web", "describe deploy/web"),
         ("kubectl rollout history deploy/web", "describe deploy/web"),
-        ("describe deploy web", "describe deploy/web"),
     ] {
         let answer = wrong(&format!("{line} {place}"));
         assert!(answer.contains(&format!("Did you mean `{command} {place}`?")), "{answer}");
@@ -178,6 +188,10 @@ fn habits_from_other_tools_get_advice() {
         ("kubectl exec -it web -- sh", "Petrel opens no shell"),
         ("get pods -n shop | grep pay", "Petrel has no pipes"),
         ("@bob please look", "Petrel reads only commands"),
+        ("resolve 90704eaa", "An incident ends by itself"),
+        ("Close 90704eaa", "`silence ID`"),
+        ("delete deploy checkout", "Petrel has no general `delete`"),
+        ("rest", "Did you mean restart?"),
         ("helm list", "Did you mean `releases`?"),
         ("approve", "`requests` lists the open requests"),
     ] {
@@ -189,6 +203,7 @@ fn habits_from_other_tools_get_advice() {
 fn queries_of_kubectl_and_slashes_are_understood() {
     for (line, canonical) in [
         ("kubectl get pods -n shop -c prod-eu", "get pods -n shop -c prod-eu"),
+        ("describe deployment web -n shop -c prod-eu", "describe deployment/web -n shop -c prod-eu"),
         ("k -n shop get po -o wide -w -c prod-eu", "get po -n shop -c prod-eu"),
         ("logs -f deploy/web --tail=20 -n shop -c prod-eu", "logs deploy/web --tail 20 -n shop -c prod-eu"),
     ] {

@@ -53,6 +53,7 @@ async fn the_card_of_an_incident_first_shows_the_proposal_and_finally_what_happe
     // `card` fails if the room has two cards.
     let card = env.card("ops", "Needs 1 approval").await;
     let incident = card.incident.as_deref().expect("the incident");
+    assert!(incident.buttons.iter().any(|button| button.label == "Show logs"), "{incident:?}");
     assert!(card.title.starts_with("Scale Deployment checkout") && incident.title.starts_with("Sick at "));
     assert!(card.link.as_ref().unwrap().starts_with("/requests/"));
     assert!(incident.link.as_ref().unwrap().starts_with("/incidents/"));

@@ -140,7 +140,7 @@ async fn a_forged_vote_approves_nothing_and_stops_the_request() {
     let Err(Refusal::Policy { reason }) = cast(&ledger, request.id, &vote(&request, "cat")).await else {
         panic!("cat's vote is the second only if bob's counts");
     };
-    assert!(reason.contains("cancel it") && reason.contains("request the change again"), "{reason}");
+    assert!(reason.contains("Cancel the request") && reason.contains("request the change again"), "{reason}");
     assert_eq!(ledger.view(request.id).await.unwrap().unwrap().votes, []);
     assert_eq!(ledger.claim_runs("w", LONG, 9, at(2)).await.unwrap(), []);
 }
@@ -168,6 +168,56 @@ async fn a_forged_approval_runs_nothing_and_does_not_block_the_queue() {
     assert!(view.request.note.unwrap().contains("directly into the database"));
     let filter = EntryFilter { request: Some(waits.id), limit: 1, ..EntryFilter::default() };
     assert_eq!(ledger.entries(&filter).await.unwrap()[0].kind, "request.forged");
+}
+
+#[tokio::test]
+async fn a_forged_run_that_waits_gets_no_approval() {
+    let (ledger, pool) = fresh_with_sql("hostilewait").await;
+    let forged = submitted(&ledger, "waits", needs(1)).await;
+    let extended = crate::waiting::frozen(&ledger).await;
+    write(
+        &pool,
+        "update request set expires_at = expires_at + interval '1 day' where state = 'approved';
+         update request set state = 'approved' where state = 'awaiting';
+         insert into run (id, request, revision, target, phase, queued_at, start_by, approval, waits_for)
+         select gen_random_uuid(), request.id, 1, request.target, 'act', now(), request.expires_at, run.approval, 'x'
+         from request, run where request.id <> run.request",
+    )
+    .await;
+    for request in [forged, extended] {
+        ledger.reconsider(request.id, &Start::Below(Vec::new()), at(2)).await.unwrap();
+        let note = ledger.view(request.id).await.unwrap().unwrap().request.note;
+        assert!(note.unwrap().contains("directly into the database"));
+    }
+    assert!(ledger.claim_runs("w", LONG, 9, at(3)).await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn a_forged_success_does_not_count() {
+    let (ledger, pool) = fresh_with_sql("hostilesuccess").await;
+    let honest = submitted(&ledger, "honest", allow()).await;
+    let fence = ledger.claim_runs("w", LONG, 1, at(1)).await.unwrap().remove(0).fence;
+    ledger.begin_verify(&fence, at(60), at(2)).await.unwrap();
+    ledger.end_run(&fence, &Ended::Succeeded, at(3)).await.unwrap();
+    let forged = submitted(&ledger, "forged", allow()).await;
+    write(
+        &pool,
+        "update request set state = 'running', expires_at = null where state = 'approved';
+         update request set state = 'verifying' where state = 'running';
+         update request set state = 'succeeded', success_signature = (select max(success_signature) from request)
+         where state = 'verifying'",
+    )
+    .await;
+    let has_succeeded = async |id| ledger.view(id).await.unwrap().unwrap().request.has_succeeded;
+    assert!(has_succeeded(honest.id).await && !has_succeeded(forged.id).await);
+}
+
+#[tokio::test]
+async fn a_removed_link_cannot_make_room_for_its_copy() {
+    let (_, pool) = fresh_with_sql("hostilerelink").await;
+    for statement in ["update identity set actor = 'old:x'", "update link_offer set person = 'old'"] {
+        assert!(refused(&pool, statement).await.contains("permission denied"), "{statement}");
+    }
 }
 
 #[tokio::test]

@@ -28,7 +28,7 @@ async fn an_approved_request_waits_for_the_end_of_a_freeze_without_blocking_othe
     let request = frozen(&ledger).await;
     assert_eq!(request.state, RequestState::Approved);
     let note = "approved by bob. Waiting until the freeze \"weekend\" ends";
-    assert_eq!(request.note.as_deref(), Some(note));
+    assert_eq!(ledger.view(request.id).await.unwrap().unwrap().note().as_deref(), Some(note));
     assert_eq!(request.expires_at, Some(at(10_000 + APPROVAL_LASTS_S)));
     assert_eq!(claims(&ledger, 5_000).await, []);
     assert_eq!(claims(&ledger, 10_001).await, [], "only the reconciler releases it");
@@ -108,6 +108,6 @@ async fn waiting_requests_can_be_cancelled_and_expire() {
     assert_eq!(ledger.expire(at(10_000), 9).await.unwrap(), 0);
     assert_eq!(ledger.expire(at(10_000 + APPROVAL_LASTS_S), 9).await.unwrap(), 1);
     let expired = ledger.view(second.id).await.unwrap().unwrap().request;
-    assert_eq!(expired.note.as_deref(), Some("it expired before the freeze \"weekend\" ends"));
+    assert_eq!(expired.note.as_deref(), Some("no worker started it in time"));
     assert_eq!(ledger.waiting(None).await.unwrap(), []);
 }

@@ -4,7 +4,6 @@ use super::{change::merge_patch, draft::unblock, manifest, prelude::*};
 use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, exact};
 use crate::objects::{configured, diff, diff_new, listed, node_access, text};
 use crate::policy::Scope;
-use crate::secret::HIDDEN;
 use futures::future::try_join_all;
 use ledger::{Flow, Target, UndoWhen};
 use serde_json::Map;
@@ -160,10 +159,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             Some(before) => {
                 steps.push(Step::Patch { object: object.clone(), kind: PatchKind::Apply, body });
                 let back = merge_patch(&configured(after), &configured(before));
-                // Mask a Secret's data here.
-                // Later masking cannot see that this patch is for a Secret.
-                let shown = if object.kind == "Secret" { HIDDEN.into() } else { back.clone() };
-                prior.insert(named.clone(), shown);
+                prior.insert(named.clone(), back.clone());
                 undo.push(Step::Patch { object: object.clone(), kind: PatchKind::Merge, body: back });
                 diff(before, after, true)
             }
@@ -176,9 +172,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     undo.reverse();
     let is_new = |change: &&ObjectChange| change.before.is_none();
     let new = changes.iter().filter(is_new).count();
-    let replaces_pods = |change: &ObjectChange| {
-        let template = |object: &Value| object.pointer("/spec/template").cloned();
-        change.before.as_ref().is_some_and(|before| template(before) != template(&change.after))
+    let replaces_pods = |ObjectChange { before, after, .. }: &ObjectChange| {
+        let differs =
+            |at: &str| before.as_ref().is_some_and(|before| before.pointer(at) != after.pointer(at));
+        // With access to the node, even a new image or schedule is dangerous.
+        differs("/spec/template") || differs("/spec") && !node_access(after).is_empty()
     };
     let is_high = |change: &ObjectChange| {
         POWERFUL.contains(&change.object.kind.as_str())

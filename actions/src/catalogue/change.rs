@@ -1,5 +1,6 @@
 //! Creates minimal patches: RFC 7386 merge patches, and strategic merge patches for pod templates.
 
+use crate::objects::keep_secret_names;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
@@ -21,6 +22,7 @@ pub fn merge_patch(from: &Value, to: &Value) -> Value {
             }
         }
     }
+    keep_secret_names(&mut patch, to);
     Value::Object(patch)
 }
 
@@ -46,6 +48,7 @@ pub fn strategic_patch(from: &Value, to: &Value) -> Value {
             }
         }
     }
+    keep_secret_names(&mut patch, to);
     Value::Object(patch)
 }
 
@@ -228,6 +231,18 @@ mod tests {
         let to = json!({"ports": [{"containerPort": 53, "protocol": "UDP"}, {"containerPort": 53, "protocol": "TCP"}]});
         assert_eq!(strategic_patch(&from, &to)["ports"][0], json!({"$patch": "replace"}));
         assert_eq!(strategic_patch(&from, &to)["ports"].as_array().unwrap().len(), 3);
+    }
+
+    #[test]
+    fn a_patch_keeps_the_names_that_mark_its_secrets() {
+        let object = |secret: &str| {
+            let spec = json!({"a": {"name": "API_TOKEN", "value": secret}, "command": ["serve", "--password"], "args": [secret]});
+            json!({"kind": "Secret", "data": {"login": secret}, "spec": spec})
+        };
+        for patch in [merge_patch, strategic_patch] {
+            let shown = crate::objects::masked(&patch(&object("hunter2"), &object("hunter3")));
+            assert!(!shown.to_string().contains("hunter"), "{shown}");
+        }
     }
 
     #[test]

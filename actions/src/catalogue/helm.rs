@@ -3,7 +3,8 @@
 
 use super::definition::RELEASE;
 use super::helm_impact::{
-    Hooked, Objects, changes, check_hooks, differences, hidden_copies, hooked, hooks, impact, is_shown,
+    Hooked, Objects, changes, check_hooks, check_kinds, differences, hidden_copies, hooked, hooks, impact,
+    is_shown,
 };
 use super::prelude::*;
 use crate::helm::{self, Release, Rendered, Revision};
@@ -159,7 +160,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 
     let none = Release::default();
     let (old, new) = (before.as_ref().unwrap_or(&none), after.as_ref().unwrap_or(&none));
-    let old_objects: Objects = helm::objects(cluster, &namespace, &old.manifest).await?.into_iter().collect();
+    let replaced =
+        if after.is_some() { old.manifest.clone() } else { helm::removed_by_uninstall(&old.manifest) };
+    let old_objects: Objects = helm::objects(cluster, &namespace, &replaced).await?.into_iter().collect();
     let mut created = helm::objects(cluster, &namespace, &new.manifest).await?;
     if reads.is_some_and(|reads| {
         reads > created.iter().filter(|(object, _)| !old_objects.contains_key(object)).count()
@@ -180,7 +183,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         let scope = Scope::of_object(&object.kind, object.namespace.as_deref(), &object.name);
         (context.may_read)(&scope).map_err(PlanError::Invalid)?;
     }
-    let is_server_side = old.is_server_side() && command.iter().any(|word| word == FORCE);
+    // Helm 4 installs with server-side apply, and then keeps the method of the release.
+    let is_server_side = before.is_none() || old.is_server_side() && command.iter().any(|word| word == FORCE);
     let changes = changes(&context, &old_objects, &new_objects, is_server_side).await?;
     let copies = Secrets::of([&old.config, &new.config]);
     let mut diff = differences(&namespace, &changes, &old.config, &new.config, &copies);
@@ -191,6 +195,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         )));
     }
     hooked.retain(|one| is_shown(action, one.hook, old, new));
+    check_kinds(&context, &old_objects, &new_objects, &hooked).await?;
     check_hooks(&context, &changes, &old_hooked, &mut hooked).await?;
     diff.push_str(&hooks(&namespace, &hooked, &copies));
     let mut blast = Blast::default();
@@ -204,22 +209,31 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         blast.notes.push(format!("Flux will revert this; change HelmRelease {owner} instead"));
         blast.in_manifests = true;
     }
-    let step = |revision, command, chart| Step::Helm {
+    let of_hooks = || hooked.iter().map(|one| &one.object);
+    let removed = changes.iter().filter(|change| change.after.is_null()).map(|change| &change.object);
+    let added = new_objects.keys().filter(|object| !old_objects.contains_key(object));
+    let deletes: Vec<ObjectRef> = removed.chain(of_hooks()).cloned().collect();
+    let undo_deletes: Vec<ObjectRef> = added.chain(of_hooks()).cloned().collect();
+    let step = |revision, command, chart, deletes| Step::Helm {
         release: release.clone(),
         revision,
         command,
         chart,
         objects: objects.clone(),
+        deletes,
         history: history.iter().map(|(known, digest)| (known.number, digest.clone())).collect(),
     };
     Ok(Plan {
         diff,
         blast,
         prior: if revision == 0 { Value::Null } else { json!({"revision": revision}) },
-        undo: undo.into_iter().map(|command| step(revision + 1, command, Value::Null)).collect(),
+        undo: undo
+            .into_iter()
+            .map(|command| step(revision + 1, command, Value::Null, undo_deletes.clone()))
+            .collect(),
         flow: Flow { undo: UndoWhen::AfterFailure, each: true, ..Flow::default() },
         verify,
-        steps: vec![step(revision, command, chart)],
+        steps: vec![step(revision, command, chart, deletes)],
         ..context.blank_plan(summary)
     })
 }
@@ -386,8 +400,10 @@ async fn render(
     let secrets = Secrets::of([&before.config, &context.parameters["values"]]);
     let _turn = helm::turn(context.person).await.ok_or_else(busy)?;
     let rendered = async {
-        helm::protect_secrets(context.cluster, &chart, before, &set, values).await?;
-        helm::render(context.cluster, release, &[command, &set].concat(), &chart, values).await
+        let kept = helm::protect_secrets(context.cluster, &chart, before, &set, values).await?;
+        let rendered =
+            helm::render(context.cluster, release, &[command, &set].concat(), &chart, values).await?;
+        helm::check_copies(before, &rendered.release, &kept).map(|()| rendered)
     };
     rendered.await.map_err(|why| PlanError::Invalid(secrets.hide(&why)))
 }

@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How many dry runs Petrel sends to the cluster at the same time.
 const AT_ONCE: usize = 10;
 
+const DEFINITION: &str = "CustomResourceDefinition";
+
 pub type Objects = BTreeMap<ObjectRef, Value>;
 
 /// An object of a hook, which `helm` creates before or after a command.
@@ -70,6 +72,39 @@ pub async fn changes(
     Ok(changes)
 }
 
+/// Fails if an object has a kind that neither the cluster nor the release defines.
+/// `helm` also accepts other spellings, such as `secret`, for which Petrel finds no object.
+pub async fn check_kinds(
+    context: &PlanContext<'_>,
+    old: &Objects,
+    new: &Objects,
+    hooks: &[Hooked<'_>],
+) -> Result<()> {
+    let all: Vec<(&ObjectRef, &Value)> =
+        old.iter().chain(new).chain(hooks.iter().map(|one| (&one.object, &one.document))).collect();
+    let kinds: BTreeSet<(&String, &String)> =
+        all.iter().map(|(object, _)| (&object.api_version, &object.kind)).collect();
+    for (version, kind) in kinds {
+        let defines = |(object, document): &(&ObjectRef, &Value)| {
+            object.kind == DEFINITION
+                && document["spec"]["names"]["kind"] == **kind
+                && version.split('/').next() == document["spec"]["group"].as_str()
+        };
+        match context.cluster.kind_in(version, kind).await {
+            Err(ClusterError::NotFound { .. })
+                if kind.starts_with(char::is_uppercase) && all.iter().any(defines) => {}
+            Err(ClusterError::NotFound { .. }) => {
+                let why = format!(
+                    "the cluster has no kind {kind} in {version}; check its spelling, or install its definition first"
+                );
+                return Err(PlanError::Invalid(why));
+            }
+            found => drop(found?),
+        }
+    }
+    Ok(())
+}
+
 /// Finds objects of hooks that exist already. `old` are the objects of the release's current hooks.
 /// Fails if such an object does not come from a hook.
 /// Helm does not check that, and would overwrite or delete objects of other people.
@@ -120,14 +155,19 @@ async fn attempt(
         (None, None) => return Ok(None),
         (None, Some(new)) => new.clone(),
         (Some(live), None) => {
-            // `helm uninstall` ignores an annotation that somebody has added in the cluster.
-            let policy = if context.action == "helm-uninstall" { old.unwrap_or(live) } else { live };
-            if text(policy, "/metadata/annotations/helm.sh~1resource-policy") == "keep" {
+            // `helm uninstall` ignores the annotation in the cluster.
+            let policy = text(live, "/metadata/annotations/helm.sh~1resource-policy");
+            if policy == "keep" && context.action != "helm-uninstall" {
                 return Ok(None);
             }
             Value::Null
         }
         // Send the same call as `helm`, because only the API server knows how it merges each list.
+        (Some(_), Some(new))
+            if is_server_side && context.action == "helm-install" && object.kind == DEFINITION =>
+        {
+            context.cluster.try_helm_apply(object, new).await?
+        }
         (Some(_), Some(new)) if is_server_side => {
             context.cluster.try_helm_apply(object, &in_release(new, context.target)).await?
         }

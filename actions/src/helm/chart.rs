@@ -6,6 +6,7 @@
 
 use super::release::{ChartInfo, Hook, Release, STEP};
 use crate::objects::configured;
+use crate::yaml::without_lists;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use flate2::{Compression, write::GzEncoder};
 use serde::Deserialize;
@@ -85,6 +86,16 @@ fn check(document: &Value) -> Result<(), String> {
     if kind.is_empty() || items.is_none() && api_version.is_empty() {
         return Err("a manifest of the release is not valid YAML, or has no apiVersion or kind".into());
     }
+    // `helm` ignores the case of these fields when it looks for hooks, and the API server does not.
+    let fields = [document, &document["metadata"]].into_iter().filter_map(Value::as_object).flatten();
+    let is_variant = |name: &String| {
+        ["metadata", "annotations"]
+            .iter()
+            .any(|field| name != field && name.to_uppercase() == field.to_uppercase())
+    };
+    if let Some(name) = fields.map(|(name, _)| name).find(|name| is_variant(name)) {
+        return Err(format!("a manifest of the release has the field {name}; write it in small letters"));
+    }
     if let Some(items) = items {
         return items.iter().try_for_each(check);
     }
@@ -96,6 +107,40 @@ fn check(document: &Value) -> Result<(), String> {
         }
         None => Ok(()),
     }
+}
+
+/// Fails if `helm` would treat a document of a normalized release differently than the plan.
+pub fn check_places(release: &Release) -> Result<(), String> {
+    // The name of a template file can add a hook after `helm` has sorted out the others.
+    if parsed(&release.manifest)
+        .any(|document| document["metadata"]["annotations"].get("helm.sh/hook").is_some())
+    {
+        return Err("the chart has a hook among its ordinary manifests; check the names of its files".into());
+    }
+    // `helm` does not check who owns the objects in this folder.
+    let is_definition = |document: Value| {
+        document["kind"] == "CustomResourceDefinition" && document["apiVersion"] == "apiextensions.k8s.io/v1"
+    };
+    if !without_lists(parsed(&release.definitions).collect()).into_iter().all(is_definition) {
+        return Err(
+            "the chart's folder crds may contain only CustomResourceDefinitions; move the rest to templates"
+                .into(),
+        );
+    }
+    Ok(())
+}
+
+/// Returns the documents that `helm uninstall` deletes, from manifests that [`manifests`] has written.
+/// `helm` reads only the annotation of a whole document, not those of the items in a list.
+pub fn removed_by_uninstall(manifests: &str) -> String {
+    let is_removed =
+        |document: &Value| document["metadata"]["annotations"]["helm.sh/resource-policy"] != "keep";
+    parsed(manifests).filter(is_removed).map(|document| format!("---\n{}\n", exact(&document))).collect()
+}
+
+/// Parses manifests that [`manifests`] has written.
+pub fn parsed(manifests: &str) -> impl Iterator<Item = Value> {
+    documents(manifests).filter_map(|document| serde_json::from_str(document).ok())
 }
 
 /// Finds a key that the API server executes in a strategic merge patch. A dry run ignores it.
@@ -259,6 +304,26 @@ mod tests {
         }
         assert_eq!(check(&with("apiextensions.k8s.io/v1", "$ref")), Ok(()));
         assert_eq!(check(&with("kyverno.io/v1", "$patch")), Ok(()));
+    }
+
+    #[test]
+    fn hooks_and_definitions_are_only_in_their_own_places() {
+        let hook = json!({"kind": "List", "metadata": {"annotations": {"helm.sh/hook": "pre-install"}}, "items": []});
+        let manifest = format!("---\n{}\n", exact(&hook));
+        assert!(check_places(&Release { manifest, ..Release::default() }).unwrap_err().contains("a hook"));
+        let definitions = format!("---\n{}\n", json!({"apiVersion": "v1", "kind": "Secret"}));
+        assert!(check_places(&Release { definitions, ..Release::default() }).unwrap_err().contains("crds"));
+        assert!(
+            check(&json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"Annotationſ": {}}})).is_err()
+        );
+    }
+
+    #[test]
+    fn an_uninstall_keeps_only_whole_documents() {
+        let kept =
+            json!({"kind": "Secret", "metadata": {"annotations": {"helm.sh/resource-policy": "keep"}}});
+        let list = format!("---\n{}\n", exact(&json!({"kind": "List", "items": [kept]})));
+        assert_eq!(removed_by_uninstall(&format!("---\n{kept}\n{list}")), list);
     }
 
     #[test]

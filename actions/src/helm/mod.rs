@@ -16,11 +16,11 @@ mod run;
 mod source;
 mod values;
 
-pub(crate) use chart::{contains, release as approved_release};
+pub(crate) use chart::{contains, release as approved_release, removed_by_uninstall};
 pub use health::health;
 pub(crate) use release::{Hook, history, objects};
 pub use release::{Release, Revision, newest, revisions};
 pub(crate) use run::{Rendered, change, normalized, render, turn};
 pub(crate) use source::fetch;
 pub use source::{Settings, Source, configure, only_source};
-pub(crate) use values::protect_secrets;
+pub(crate) use values::{check_copies, protect_secrets};

@@ -1,6 +1,8 @@
 //! Runs the program `helm`.
 
-use super::chart::{MANIFESTS, VALUES, approved, archive, exact, manifests, only_values, reader, schema};
+use super::chart::{
+    MANIFESTS, VALUES, approved, archive, check_places, exact, manifests, only_values, reader, schema,
+};
 use super::proxy::{ApiProxy, Knows, May};
 use super::release::{REPLACES, Release};
 use super::source;
@@ -108,6 +110,7 @@ pub async fn render(
     check_values(cluster, &rendered).await?;
     rendered.definitions = String::from_utf8_lossy(&definitions).into_owned();
     let release = normalized(cluster, rendered).await?;
+    check_places(&release)?;
     Ok(Rendered { chart: approved(&release), reads: reads.into_inner(), release })
 }
 
@@ -219,7 +222,8 @@ fn is_about_kinds(path: &str) -> bool {
     )
 }
 
-/// Returns true if a call lists the revisions of this release. No chart can make such a call.
+/// Returns true if a call lists the revisions of this release.
+/// Only `helm` itself makes this call, never a template of the chart.
 fn is_history(path: &str, release: &ObjectRef) -> bool {
     let ObjectRef { namespace, name, .. } = release;
     let namespace = namespace.as_deref().unwrap_or_default();
@@ -292,7 +296,13 @@ async fn run(
     }
     let complaints = String::from_utf8_lossy(&complaints);
     let why = complaints.split_once("Error: ").map_or(&*complaints, |(_, why)| why).trim();
-    Err(format!("helm: {}", redact(&without_objects(why)).chars().take(LONGEST_ERROR).collect::<String>()))
+    Err(format!("helm: {}", shortened(&redact(&without_objects(why)))))
+}
+
+/// Cuts a long error after a whole word. Callers could not recognise the beginning of a secret.
+fn shortened(error: &str) -> &str {
+    let Some((end, _)) = error.char_indices().nth(LONGEST_ERROR) else { return error };
+    error[..end].rsplit_once(char::is_whitespace).map_or("", |(words, _)| words)
 }
 
 async fn read(stream: Option<impl AsyncRead + Unpin>) -> Vec<u8> {

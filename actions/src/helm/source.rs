@@ -126,7 +126,9 @@ pub async fn fetch(ledger: Option<&Ledger>, chart: &str, version: Option<&str>) 
             if known.is_empty() { "none".into() } else { known.join(", ") }
         ));
     };
-    let is_safe = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.+".contains(c));
+    let is_safe = |text: &str| {
+        !text.starts_with('.') && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.+".contains(c))
+    };
     if name.is_empty() || !is_safe(name) || !version.is_none_or(is_safe) {
         return Err(format!("'{}' is not a chart; write {}/NAME", chart.escape_debug(), source.name));
     }

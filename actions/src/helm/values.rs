@@ -3,14 +3,17 @@
 //! Petrel renders a chart before anybody approves it. A template can print a secret in any
 //! encoding, so hiding the output is not enough.
 
+use super::chart::{exact, parsed};
 use super::release::Release;
 use super::run::given_values;
 use super::source::HelmChart;
 use crate::cluster::Cluster;
-use crate::objects::masked;
+use crate::objects::{Secrets, masked};
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// Fails if the requester's own templates could read stored secret values, or the cluster.
+/// Returns the names of the stored secrets that the chart gets.
 /// `set` are the options `--set` for `helm`, and `values` is the attached YAML.
 pub async fn protect_secrets(
     cluster: &Cluster,
@@ -18,30 +21,49 @@ pub async fn protect_secrets(
     before: &Release,
     set: &[String],
     values: &str,
-) -> Result<(), String> {
+) -> Result<Vec<String>, String> {
     let shown = masked(&before.config);
     if shown == before.config && !chart.may_look_up {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let given = given_values(cluster, set, values).await?;
+    let text = exact(&given);
     // Many charts execute values as templates, with the function `tpl`.
-    let has_template = given.to_string().contains("{{");
+    let has_template = text.contains("{{");
     if has_template && chart.may_look_up {
         return Err("values cannot contain {{, because this chart may read Secrets of the cluster".into());
     }
+    // If a chart prints a value without quotes, its next lines can move a secret to another field.
+    let has_lines =
+        [r"\n", r"\r", r"\u0085", r"\u2028", r"\u2029"].iter().any(|escape| text.contains(escape));
+    let kept = kept_secrets(&before.config, &shown, &given);
     let reader = match chart.name.as_deref() {
+        _ if kept.is_empty() => return Ok(kept),
         None => "an uploaded chart",
         name if name != before.chart.metadata["name"].as_str() => "another chart",
         _ if has_template => "a value with {{",
-        _ => return Ok(()),
+        _ if has_lines => "a value with several lines",
+        _ => return Ok(kept),
     };
-    match kept_secrets(&before.config, &shown, &given).as_slice() {
-        [] => Ok(()),
-        kept => Err(format!(
-            "{reader} could read the stored secrets; write these values below the command again: {}",
-            kept.join(", ")
-        )),
+    Err(write_again(&format!("{reader} could read the stored secrets"), &kept))
+}
+
+/// Fails if an upgrade moves a stored secret to a field that diffs show, such as an image.
+/// `kept` is the result of [`protect_secrets`].
+pub fn check_copies(before: &Release, after: &Release, kept: &[String]) -> Result<(), String> {
+    let secrets = Secrets::of([&before.config]);
+    let visible = |release: &Release| -> BTreeSet<String> {
+        let manifests = release.hooks.iter().map(|hook| &hook.manifest).chain([&release.manifest]);
+        manifests.flat_map(|text| parsed(text)).flat_map(|object| secrets.visible_in(&object)).collect()
+    };
+    if kept.is_empty() || visible(after).is_subset(&visible(before)) {
+        return Ok(());
     }
+    Err(write_again("the diff would show a stored secret", kept))
+}
+
+fn write_again(why: &str, names: &[String]) -> String {
+    format!("{why}; write these values below the command again: {}", names.join(", "))
 }
 
 /// Returns the names of the secrets that an upgrade keeps, such as `database.password`.
@@ -67,6 +89,19 @@ fn kept_secrets(stored: &Value, shown: &Value, given: &Value) -> Vec<String> {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn an_upgrade_cannot_move_a_stored_secret_to_a_visible_field() {
+        let release = |object: Value| Release {
+            config: json!({"password": "hunter2"}),
+            manifest: format!("---\n{object}\n"),
+            ..Release::default()
+        };
+        let check = |object| check_copies(&release(json!({})), &release(object), &["password".into()]);
+        assert_eq!(check(json!({"data": {"login": "app hunter2"}})), Ok(()));
+        assert!(check(json!({"spec": [{"image": "x hunter2"}]})).is_err());
+        assert!(check(json!({"data": {"hunter2": ""}})).is_err());
+    }
 
     #[test]
     fn only_given_values_replace_stored_secrets() {

@@ -40,9 +40,9 @@ pub fn diff_with_copies(before: Option<&Value>, after: &Value, copies: &Secrets)
     unified(before.map(configured).as_ref(), Some(&configured(after)), copies)
 }
 
-/// Returns the diff for a deletion. `telling` has the few fields that people need to see.
-pub fn diff_removed(telling: &Value) -> String {
-    unified(Some(telling), None, &Secrets::default())
+/// Returns the diff for a deletion, which shows only `key_fields` of the object.
+pub fn diff_removed(key_fields: &Value) -> String {
+    unified(Some(key_fields), None, &Secrets::default())
 }
 
 /// Returns a value that Petrel sends or executes as approvers see it, without secrets.
@@ -71,7 +71,12 @@ fn without_gaps(diff: &str) -> String {
 fn compare(before: Option<&Value>, after: Option<&Value>, copies: &Secrets, all: &str) -> String {
     let is_unused = |mark: &String| !all.contains(mark);
     let mark = (0..).map(|number| format!("(hidden {number}.")).find(is_unused).unwrap_or_default();
-    let [old, new] = [before, after].map(|object| MaskedLines::of(object, copies, &mark));
+    let mut secrets = Vec::new();
+    let [old, mut new] = [before, after].map(|object| Some(marked(object?, copies, &mark, &mut secrets)));
+    if let (Some(before), Some(after), Some(old), Some(new)) = (before, after, &old, &mut new) {
+        keep_hidden(before, old, after, new);
+    }
+    let [old, new] = [old, new].map(|object| MaskedLines::of(object.as_ref(), &mark, &secrets));
     // Align the lines without their secrets, and compare each old secret with only one new secret.
     // Otherwise one dry run could test thousands of guesses for a password.
     let mut partners = vec![None; new.texts.len()];
@@ -99,6 +104,50 @@ fn compare(before: Option<&Value>, after: Option<&Value>, copies: &Secrets, all:
     shown.collect()
 }
 
+/// Replaces each secret of an object by a mark with its position in `secrets`, and adds it there.
+fn marked(object: &Value, copies: &Secrets, mark: &str, secrets: &mut Vec<String>) -> Value {
+    let mut object = object.clone();
+    let mut numbered = |secret: &str| {
+        secrets.push(secret.to_string());
+        format!("{mark}{})", secrets.len() - 1)
+    };
+    // Hide copies of secrets last. Otherwise a requester could choose `password` as a secret,
+    // which would hide that field name and so reveal the field's value.
+    mask(&mut object, &mut numbered);
+    free_texts(&mut object, &mut |text| {
+        let hide = |(label, part): (Option<&str>, &str)| {
+            let hidden = label.map(|number| format!("{mark}{number})"));
+            hidden.unwrap_or_default() + &copies.replace(part, &mut numbered)
+        };
+        *text = marked_parts(text, mark).map(hide).collect();
+    });
+    object
+}
+
+/// Hides the unchanged values of `after` that are hidden in `before`. Otherwise a requester could
+/// reveal a secret by changing its name. `old` and `new` are the two objects with marks.
+fn keep_hidden(before: &Value, old: &Value, after: &Value, new: &mut Value) {
+    match (before, after, new) {
+        _ if before == old => {}
+        (.., new) if before == after && !before.is_object() && !before.is_array() => *new = old.clone(),
+        (Value::Object(_), Value::Object(after), Value::Object(new)) => {
+            for (name, new) in new {
+                keep_hidden(&before[name], &old[name], &after[name], new);
+            }
+        }
+        (Value::Array(before), Value::Array(after), Value::Array(new)) => {
+            for (at, (after, new)) in after.iter().zip(new).enumerate() {
+                let has_same_name = |item: &Value| after["name"].is_string() && item["name"] == after["name"];
+                let partners = before.iter().position(has_same_name).into_iter().chain([at]);
+                for (before, old) in partners.filter_map(|at| before.get(at).zip(old.get(at))) {
+                    keep_hidden(before, old, after, new);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
 /// An object as lines of YAML, apart from its secrets.
 struct MaskedLines {
     /// For each line, the texts before, between and after its secrets.
@@ -107,25 +156,11 @@ struct MaskedLines {
 }
 
 impl MaskedLines {
-    fn of(object: Option<&Value>, copies: &Secrets, mark: &str) -> MaskedLines {
+    /// Takes the result of [`marked`].
+    fn of(object: Option<&Value>, mark: &str, all: &[String]) -> MaskedLines {
         let mut lines = MaskedLines { texts: Vec::new(), secrets: Vec::new() };
-        let Some(mut object) = object.cloned() else { return lines };
-        let mut all = Vec::new();
-        let mut numbered = |secret: &str| {
-            all.push(secret.to_string());
-            format!("{mark}{})", all.len() - 1)
-        };
-        // Hide copies of secrets last. Otherwise a requester could choose `password` as a secret,
-        // which would hide that field name and so reveal the field's value.
-        mask(&mut object, &mut numbered);
-        free_texts(&mut object, &mut |text| {
-            let hide = |(label, part): (Option<&str>, &str)| {
-                let hidden = label.map(|number| format!("{mark}{number})"));
-                hidden.unwrap_or_default() + &copies.replace(part, &mut numbered)
-            };
-            *text = marked_parts(text, mark).map(hide).collect();
-        });
-        for line in yaml(&object).split_inclusive('\n') {
+        let Some(object) = object else { return lines };
+        for line in yaml(object).split_inclusive('\n') {
             let secret = |label: &str| label.parse().ok().and_then(|number: usize| all.get(number)).cloned();
             let labels = marked_parts(line, mark).filter_map(|(label, _)| label);
             lines.secrets.push(labels.map(|label| secret(label).unwrap_or_default()).collect());
@@ -210,6 +245,18 @@ fn clean_annotations(metadata: &mut Map<String, Value>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_secret_stays_hidden_if_only_its_name_changes() {
+        let object = |name: &str, command: &str| {
+            let container = json!({"name": "app", "command": ["serve", command], "args": ["hunter2"]});
+            json!({"spec": {"extra": {"name": name, "value": "hunter3"}, "containers": [container]}})
+        };
+        let mut after = object("x", "--echo");
+        after["spec"]["containers"].as_array_mut().unwrap().insert(0, json!({"name": "first"}));
+        let diff = diff(&object("API_TOKEN", "--password"), &after, true);
+        assert!(diff.contains("name: x") && !diff.contains("hunter"), "{diff}");
+    }
 
     fn deployment(image: &str, password: &str, replicas: u32, version: &str) -> Value {
         json!({"apiVersion": "apps/v1", "kind": "Deployment",

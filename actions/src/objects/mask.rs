@@ -4,7 +4,7 @@ use crate::secret::{
     CommandParser, HIDDEN, ends_in_secret, find, is_no_secret, is_program, is_secret_below, is_secret_field,
     is_secret_name, replace, secret_parts,
 };
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
 /// Returns a copy of the object without secrets.
 pub fn masked(object: &Value) -> Value {
@@ -16,6 +16,17 @@ pub fn masked(object: &Value) -> Value {
 /// Hides all secrets in a value, which can be an object, a patch, or a plan.
 pub fn mask_object(value: &mut Value) {
     mask(value, &mut |_| HIDDEN.into());
+}
+
+/// Adds unchanged fields of `object` to a patch for it, if they mark a value of the patch as secret.
+/// An example is the `name` next to a `value`. People see patches, but not the object.
+pub fn keep_secret_names(patch: &mut Map<String, Value>, object: &Map<String, Value>) {
+    for (field, name) in [("value", "name"), ("value", "key"), ("args", "command"), ("data", "kind")] {
+        let (Some(value), Some(text)) = (patch.get(field), object.get(name)) else { continue };
+        if masked(&json!({field: value, name: text}))[field] != masked(&json!({field: value}))[field] {
+            patch.entry(name).or_insert(text.clone());
+        }
+    }
 }
 
 /// A function that returns the text to show instead of a secret.

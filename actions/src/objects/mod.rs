@@ -11,6 +11,7 @@ mod secrets;
 mod selector;
 mod target;
 
+pub(crate) use mask::keep_secret_names;
 pub use mask::masked;
 pub use target::{Named, WORKLOADS, accept, parse_target};
 pub(crate) use target::{listed, split_target};

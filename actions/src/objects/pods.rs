@@ -51,17 +51,34 @@ pub async fn pods_to_move(cluster: &Cluster, node: &str) -> Result<Vec<Value>> {
     Ok(pods.into_iter().filter(|pod| is_live(pod) && !stays(pod)).collect())
 }
 
+/// Linux capabilities with which a container can reach its node.
+const NODE_CAPABILITIES: [&str; 7] =
+    ["ALL", "SYS_ADMIN", "SYS_MODULE", "SYS_RAWIO", "SYS_BOOT", "DAC_READ_SEARCH", "BPF"];
+
 /// Returns the settings that let an object's pods take over their node.
 /// Examples: `hostPID`, `hostPath /`, `web: privileged`.
 pub fn node_access(object: &Value) -> Vec<String> {
     let specs = ["/spec/jobTemplate/spec/template/spec", "/spec/template/spec", "/spec"];
     let Some(pod) = specs.iter().find_map(|at| object.pointer(at)) else { return Vec::new() };
     let shared = ["hostNetwork", "hostPID", "hostIPC"].into_iter().filter(|name| pod[*name] == true);
-    let folders = items(&pod["volumes"]).filter_map(|volume| volume["hostPath"]["path"].as_str());
-    let containers = ["initContainers", "containers"].into_iter().flat_map(|list| items(&pod[list]));
-    let privileged = containers.filter(|one| one["securityContext"]["privileged"] == true);
-    let shared = shared.map(String::from).chain(folders.map(|path| format!("hostPath {path}")));
-    shared.chain(privileged.map(|one| format!("{}: privileged", text(one, "/name")))).collect()
+    // The spec of a PersistentVolume has the same fields as a volume of a pod.
+    let volumes = items(&pod["volumes"]).chain([pod]);
+    let folders =
+        volumes.filter_map(|volume| volume["hostPath"]["path"].as_str().or(volume["local"]["path"].as_str()));
+    let mut access: Vec<String> = shared.map(String::from).collect();
+    access.extend(folders.map(|path| format!("hostPath {path}")));
+    for container in ["initContainers", "containers"].into_iter().flat_map(|list| items(&pod[list])) {
+        let context = &container["securityContext"];
+        let added = items(&context["capabilities"]["add"]).filter_map(Value::as_str);
+        let is_dangerous =
+            |name: &&str| NODE_CAPABILITIES.contains(&name.to_uppercase().trim_start_matches("CAP_"));
+        let powers = (context["privileged"] == true)
+            .then_some("privileged")
+            .into_iter()
+            .chain(added.filter(is_dangerous));
+        access.extend(powers.map(|power| format!("{}: {power}", text(container, "/name"))));
+    }
+    access
 }
 
 pub fn controller(object: &Value) -> Option<&Value> {
@@ -150,6 +167,10 @@ mod tests {
         for object in [json!({"spec": pod}), json!({"spec": {"template": {"spec": pod}}}), cron_job] {
             assert_eq!(node_access(&object), ["hostPID", "a: privileged"]);
         }
+        let context = json!({"capabilities": {"add": ["NET_BIND_SERVICE", "all"]}});
+        let pod = json!({"spec": {"containers": [{"name": "a", "securityContext": context}]}});
+        assert_eq!(node_access(&pod), ["a: all"]);
+        assert_eq!(node_access(&json!({"spec": {"hostPath": {"path": "/"}}})), ["hostPath /"]);
     }
 
     #[test]

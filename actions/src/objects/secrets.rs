@@ -6,6 +6,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use regex::Regex;
 use serde_json::Value;
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 /// Minimum length of a copy in bytes. Shorter secrets are often parts of other words.
 const SHORTEST: usize = 6;
@@ -43,6 +44,33 @@ impl Secrets {
         let (mut object, mut found) = (object.clone(), false);
         mask(&mut object, &mut |_| String::new());
         free_texts(&mut object, &mut |text| found |= self.patterns.iter().any(|one| one.is_match(text)));
+        found
+    }
+
+    /// Returns the copies of secrets that a diff of this object would show, for example in names.
+    pub fn visible_in(&self, object: &Value) -> BTreeSet<String> {
+        let mut object = object.clone();
+        mask(&mut object, &mut |_| String::new());
+        free_texts(&mut object, &mut String::clear);
+        let (mut found, mut rest) = (BTreeSet::new(), vec![&object]);
+        while let Some(value) = rest.pop() {
+            let texts = match value {
+                Value::Object(fields) => {
+                    rest.extend(fields.values());
+                    fields.keys().cloned().collect()
+                }
+                Value::Array(items) => {
+                    rest.extend(items);
+                    Vec::new()
+                }
+                other => vec![other.as_str().map_or_else(|| other.to_string(), String::from)],
+            };
+            for text in &texts {
+                found.extend(
+                    self.patterns.iter().flat_map(|one| one.find_iter(text)).map(|copy| copy.as_str().into()),
+                );
+            }
+        }
         found
     }
 }

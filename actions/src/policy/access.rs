@@ -29,12 +29,12 @@ impl Policy {
         let (scope, zone) = (Scope::AllNamespaces, self.zone);
         let variables =
             Variables { who, action: "", cluster, labels, scope: Some(&scope), change: None, now, zone };
-        let mut trial = Evaluation::new(&variables, &self.env);
+        let mut evaluation = Evaluation::new(&variables, &self.env);
         let refuses = |rule: &Rule| matches!(rule.then, Then::Refuse { .. });
         // Conditions on the query or the namespace cannot be evaluated here.
         // Assume that a rule with such a condition lets the person read something.
         let first = self.rules.iter().filter(|rule| rule.actions.contains(QUERY)).find(|rule| {
-            let matches = trial.known(rule.when.as_ref(), &rule.name, "matched");
+            let matches = evaluation.known(rule.when.as_ref(), &rule.name, "matched");
             matches.unwrap_or(!refuses(rule))
         });
         first.is_some_and(refuses)

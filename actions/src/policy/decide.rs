@@ -24,8 +24,8 @@ pub const NEEDS_WHY: &str = "This needs a reason: add --why \"...\".";
 impl Policy {
     /// Decides about the change of one object.
     pub(super) fn decide_one(&self, facts: Facts<'_>) -> Explained {
-        let mut trial = self.trial(&facts.asked, Some(facts.plan));
-        Explained { decision: self.judge(&facts, &mut trial), trace: trial.trace }
+        let mut evaluation = self.evaluation(&facts.asked, Some(facts.plan));
+        Explained { decision: self.judge(&facts, &mut evaluation), trace: evaluation.trace }
     }
 
     /// Returns a refusal if the policy refuses the request with every possible plan.
@@ -35,27 +35,31 @@ impl Policy {
     /// A CEL condition that uses `plan` has no result, unless its other parts decide.
     /// For example, `false && plan.risk == "high"` is false without a plan.
     pub fn refuses_every_plan(&self, asked: RequestFacts<'_>) -> Option<Explained> {
-        let mut trial = self.trial(&asked, None);
-        let decision = match self.stopped(&asked, &mut trial) {
+        let mut evaluation = self.evaluation(&asked, None);
+        let decision = match self.refusal_before_rules(&asked, &mut evaluation) {
             Some(refusal) => refusal,
-            None => self.refused_by_rules(&asked, &mut trial)?,
+            None => self.refused_by_rules(&asked, &mut evaluation)?,
         };
-        Some(Explained { decision, trace: trial.trace })
+        Some(Explained { decision, trace: evaluation.trace })
     }
 
     /// Returns a refusal if every rule that could be the first match refuses the request.
-    fn refused_by_rules(&self, asked: &RequestFacts<'_>, trial: &mut Evaluation<'_>) -> Option<Decision> {
+    fn refused_by_rules(
+        &self,
+        asked: &RequestFacts<'_>,
+        evaluation: &mut Evaluation<'_>,
+    ) -> Option<Decision> {
         let key = key(asked.ask);
         for rule in self.rules.iter().filter(|rule| rule.actions.contains(key)) {
             // Like `first_match`, skip rules that allow without approval if a person must agree.
             if asked.ask.with_person.is_some() && matches!(rule.then, Then::Allow) {
                 continue;
             }
-            let matches = trial.known(rule.when.as_ref(), &format!("rule \"{}\"", rule.name), "matched");
+            let matches = evaluation.known(rule.when.as_ref(), &format!("rule \"{}\"", rule.name), "matched");
             if matches == Some(false) {
                 continue;
             }
-            let decision = self.apply(rule, asked, trial);
+            let decision = self.apply(rule, asked, evaluation);
             // Continue if the rule demands a pull request, because Petrel creates it from the plan.
             if !matches!(decision, Decision::Refuse { .. }) || matches!(rule.then, Then::PullRequest) {
                 return None;
@@ -64,37 +68,41 @@ impl Policy {
                 return Some(decision);
             }
         }
-        Some(unmatched(asked, asked.ask.with_person.as_deref(), trial))
+        Some(unmatched(asked, asked.ask.with_person.as_deref(), evaluation))
     }
 
-    fn judge(&self, facts: &Facts<'_>, trial: &mut Evaluation<'_>) -> Decision {
+    fn judge(&self, facts: &Facts<'_>, evaluation: &mut Evaluation<'_>) -> Decision {
         let asked = &facts.asked;
-        if let Some(refusal) = self.stopped(asked, trial) {
+        if let Some(refusal) = self.refusal_before_rules(asked, evaluation) {
             return refusal;
         }
         let with_person = asked.ask.with_person.as_deref().or(facts.plan.blast.with_person.as_deref());
-        match self.first_match(key(asked.ask), with_person, trial) {
-            Some(rule) => self.apply(rule, asked, trial),
-            None => unmatched(asked, with_person, trial),
+        match self.first_match(key(asked.ask), with_person, evaluation) {
+            Some(rule) => self.apply(rule, asked, evaluation),
+            None => unmatched(asked, with_person, evaluation),
         }
     }
 
     /// Returns a refusal that does not depend on the rules for changes.
     /// Reasons are an unreadable target, break-glass without a reason, a freeze, and a full cap.
-    fn stopped(&self, asked: &RequestFacts<'_>, trial: &mut Evaluation<'_>) -> Option<Decision> {
+    fn refusal_before_rules(
+        &self,
+        asked: &RequestFacts<'_>,
+        evaluation: &mut Evaluation<'_>,
+    ) -> Option<Decision> {
         let target = Access::describe(&asked.ask.target).scope;
         if let Some((rule, reason)) = self.unreadable(asked, &target) {
-            trial.note(format!("rule \"{rule}\": refuses describe, which is needed to see the plan"));
+            evaluation.note(format!("rule \"{rule}\": refuses describe, which is needed to see the plan"));
             return Some(Decision::Refuse { rule, reason });
         }
         if asked.ask.break_glass && !has_why(asked.ask) {
-            trial.note("break-glass always needs a reason".to_string());
+            evaluation.note("break-glass always needs a reason".to_string());
             let reason = "Break-glass requests need a reason: add --why \"...\".".to_string();
             return Some(Decision::Refuse { rule: BREAK_GLASS.to_string(), reason });
         }
         // For a request that starts later, a freeze is only a warning: it may end before the start.
         if !asked.is_planned()
-            && let Some(in_force) = self.frozen(asked, trial)
+            && let Some(in_force) = self.frozen(asked, evaluation)
         {
             let (freeze, end) = (in_force.freeze, in_force.end());
             let way_out =
@@ -102,7 +110,7 @@ impl Policy {
             let reason = format!("Frozen by \"{}\" until {end}.{way_out}", freeze.name);
             return Some(Decision::Refuse { rule: format!("freeze {}", freeze.name), reason });
         }
-        self.capped(asked, trial)
+        self.capped(asked, evaluation)
     }
 
     /// Returns the rule and the reason if the requester may not `describe` the objects in `scope`.
@@ -118,26 +126,26 @@ impl Policy {
         Some((rule, format!("To change this object, you need permission to describe it. {reason}")))
     }
 
-    fn frozen(&self, asked: &RequestFacts<'_>, trial: &mut Evaluation<'_>) -> Option<InForce<'_>> {
+    fn frozen(&self, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Option<InForce<'_>> {
         let key = key(asked.ask);
         for freeze in &self.freezes {
             let name = &freeze.name;
             if !freeze.is_active(asked.starts()) {
-                trial.note(format!("freeze \"{name}\": not active"));
+                evaluation.note(format!("freeze \"{name}\": not active"));
                 continue;
             }
             if freeze.except.contains(key) {
-                trial.note(format!("freeze \"{name}\": {key} may pass"));
+                evaluation.note(format!("freeze \"{name}\": {key} may pass"));
                 continue;
             }
-            if trial.restricts(freeze.when.as_ref(), &format!("freeze \"{name}\""), "in force") {
+            if evaluation.restricts(freeze.when.as_ref(), &format!("freeze \"{name}\""), "in force") {
                 return Some(InForce { freeze, ends: freeze.until(asked.starts()) });
             }
         }
         None
     }
 
-    fn capped(&self, asked: &RequestFacts<'_>, trial: &mut Evaluation<'_>) -> Option<Decision> {
+    fn capped(&self, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Option<Decision> {
         let key = key(asked.ask);
         for cap in self.caps.iter().filter(|cap| !cap.except.contains(key)) {
             // Requests that run now do not affect a request that starts later.
@@ -147,11 +155,11 @@ impl Policy {
             let name = &cap.name;
             let (have, most) = cap.count(asked.activity);
             if have < most {
-                trial.note(format!("cap \"{name}\": {have} of {most}"));
+                evaluation.note(format!("cap \"{name}\": {have} of {most}"));
                 continue;
             }
             let subject = format!("cap \"{name}\" ({have} of {most})");
-            if trial.restricts(cap.when.as_ref(), &subject, "reached") {
+            if evaluation.restricts(cap.when.as_ref(), &subject, "reached") {
                 let reason = too_many(name, cap.each, cap.limit, have, asked.who, asked.ask);
                 return Some(Decision::Refuse { rule: cap_rule(name), reason });
             }
@@ -168,8 +176,8 @@ impl Policy {
         if caps.is_empty() {
             return Vec::new();
         }
-        let mut trial = self.trial(&facts.asked, Some(facts.plan));
-        let caps = caps.into_iter().filter(|(cap, _)| trial.restricts(cap.when.as_ref(), "", ""));
+        let mut evaluation = self.evaluation(&facts.asked, Some(facts.plan));
+        let caps = caps.into_iter().filter(|(cap, _)| evaluation.restricts(cap.when.as_ref(), "", ""));
         caps.map(|(cap, at_once)| ConcurrencyLimit { cap: cap.name.clone(), each: cap.each, at_once })
             .collect()
     }
@@ -180,7 +188,7 @@ impl Policy {
         if self.is_freeze_time(facts.asked.now) {
             for ask in facts.each() {
                 let asked = RequestFacts { ask: &ask, ..facts.asked };
-                if let Some(in_force) = self.frozen(&asked, &mut self.trial(&asked, Some(facts.plan))) {
+                if let Some(in_force) = self.frozen(&asked, &mut self.evaluation(&asked, Some(facts.plan))) {
                     return in_force.wait(asked.now, ask.not_before.is_some()).map(Start::After);
                 }
             }
@@ -193,7 +201,7 @@ impl Policy {
         if !facts.asked.is_planned() {
             return None;
         }
-        let in_force = self.frozen(&facts.asked, &mut self.trial(&facts.asked, Some(facts.plan)))?;
+        let in_force = self.frozen(&facts.asked, &mut self.evaluation(&facts.asked, Some(facts.plan)))?;
         let (name, end) = (&in_force.freeze.name, in_force.end());
         let ends_in_time = in_force.ends_at().is_some_and(|at| at < approval_ends(facts.asked.starts()));
         let effect = if ends_in_time { "the change will start late" } else { "nothing will run" };
@@ -226,7 +234,7 @@ impl Policy {
         counted
     }
 
-    fn trial<'v>(&self, asked: &RequestFacts<'v>, plan: Option<&'v MaskedPlan>) -> Evaluation<'v> {
+    fn evaluation<'v>(&self, asked: &RequestFacts<'v>, plan: Option<&'v MaskedPlan>) -> Evaluation<'v> {
         let ask = asked.ask;
         let variables = Variables {
             who: asked.who,
@@ -257,32 +265,32 @@ impl Policy {
         &self,
         key: &str,
         with_person: Option<&str>,
-        trial: &mut Evaluation<'_>,
+        evaluation: &mut Evaluation<'_>,
     ) -> Option<&Rule> {
         self.rules.iter().find(|rule| {
             let name = &rule.name;
             if !rule.actions.contains(key) {
-                trial.note(format!("rule \"{name}\": does not apply to {key}"));
+                evaluation.note(format!("rule \"{name}\": does not apply to {key}"));
                 return false;
             }
             let subject = format!("rule \"{name}\"");
             if let (Some(why), Then::Allow) = (with_person, &rule.then) {
-                trial.note(format!("{subject}: skipped, because a person must approve: {why}"));
+                evaluation.note(format!("{subject}: skipped, because a person must approve: {why}"));
                 return false;
             }
             match rule.then {
                 Then::Refuse { .. } | Then::PullRequest => {
-                    trial.restricts(rule.when.as_ref(), &subject, "matched")
+                    evaluation.restricts(rule.when.as_ref(), &subject, "matched")
                 }
-                Then::Allow | Then::Approve(_) => trial.permits(rule.when.as_ref(), &subject),
+                Then::Allow | Then::Approve(_) => evaluation.permits(rule.when.as_ref(), &subject),
             }
         })
     }
 
-    fn apply(&self, rule: &Rule, asked: &RequestFacts<'_>, trial: &mut Evaluation<'_>) -> Decision {
+    fn apply(&self, rule: &Rule, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Decision {
         let name = rule.name.clone();
         if rule.needs_why && !has_why(asked.ask) {
-            trial.note(format!("rule \"{name}\": needs a reason, and none was given"));
+            evaluation.note(format!("rule \"{name}\": needs a reason, and none was given"));
             return Decision::Refuse { rule: name, reason: NEEDS_WHY.to_string() };
         }
         match &rule.then {
@@ -297,7 +305,7 @@ impl Policy {
                 let quorum = self.quorum_for(&asked.who.person, written);
                 let others = self.other_voters(&asked.who.person, &quorum.groups);
                 if !self.has_enough_voters(&asked.who.person, &quorum.groups, quorum.votes) {
-                    trial.note(format!(
+                    evaluation.note(format!(
                         "rule \"{name}\": {} needed, {} could vote",
                         quorum.votes,
                         others.len()
@@ -329,9 +337,13 @@ pub(crate) fn refused_by(full: &LimitReached, who: &Who, ask: &Ask) -> Decision 
 }
 
 /// Returns the refusal if no rule matches.
-fn unmatched(asked: &RequestFacts<'_>, with_person: Option<&str>, trial: &mut Evaluation<'_>) -> Decision {
+fn unmatched(
+    asked: &RequestFacts<'_>,
+    with_person: Option<&str>,
+    evaluation: &mut Evaluation<'_>,
+) -> Decision {
     let (ask, key) = (asked.ask, key(asked.ask));
-    trial.note(format!("no rule for {key} matched: refused by default"));
+    evaluation.note(format!("no rule for {key} matched: refused by default"));
     let way = if ask.break_glass { "No break-glass rule" } else { "No rule" };
     // A rule that allows without approval would not help if a person must approve.
     let (way, decide) = match with_person {

@@ -8,7 +8,7 @@ use crate::cluster::{
 };
 use crate::metric::{MetricError, MetricHistory, MetricScope, NoForecast, account, amount, moment};
 use crate::objects::{Quantity, accept, duration};
-use crate::policy::Scope as Place;
+use crate::policy::Scope;
 use ::forecast::{Forecast, Series};
 use futures::future::BoxFuture;
 use jiff::{Span, SpanRelativeTo, Timestamp};
@@ -41,7 +41,7 @@ impl Query for ForecastLoad {
             .after_help("Example: forecast deploy/checkout --horizon 24h -n shop -c prod-eu")
     }
 
-    fn scope(&self, namespace: Option<&str>, matches: &clap::ArgMatches) -> Place {
+    fn scope(&self, namespace: Option<&str>, matches: &clap::ArgMatches) -> Scope {
         scope_of(typed(matches, "target"), namespace)
     }
 

@@ -1,7 +1,7 @@
 //! One attempt to execute a run: its phases, and the records of its steps.
 
 use super::condition::VerifyOutcome;
-use super::hold::Hold;
+use super::hold::RunLease;
 use super::worker::Runner;
 use crate::cluster::{Cluster, ClusterError};
 use crate::runner::effect::{Intent, StepOutcome};
@@ -33,7 +33,7 @@ pub(super) fn pace() -> Pace {
 
 pub(super) struct Attempt<'a> {
     pub runner: &'a Runner,
-    pub hold: &'a Hold,
+    pub hold: &'a RunLease,
     pub claim: &'a Claim,
     /// The cluster, which Petrel calls with its own account. See [`Attempt::of_requester`].
     pub cluster: Cluster,
@@ -82,7 +82,7 @@ pub(super) enum ObjectState {
 }
 
 /// Executes all remaining phases of a run, and stores its result.
-pub(super) async fn execute(runner: &Runner, hold: &Hold, claim: &Claim) -> Exit {
+pub(super) async fn execute(runner: &Runner, hold: &RunLease, claim: &Claim) -> Exit {
     let ended = match runner.clusters.get(&claim.plan.target.cluster) {
         _ if claim.run.attempt > ATTEMPTS => {
             let why = match catalogue::action(&claim.plan.action) {
@@ -284,7 +284,7 @@ impl<'a> Attempt<'a> {
 
     /// Stores how a step ended. `done` is the outcome of a successful step.
     /// Stores nothing if the step was cancelled or must be tried again.
-    pub async fn store_taken(
+    pub async fn store_result(
         &mut self,
         phase: Phase,
         index: u32,

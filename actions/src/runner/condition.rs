@@ -87,7 +87,7 @@ pub(super) fn look(condition: &Condition, seen: Option<&Value>, written: Option<
         Condition::Field { pointer, equals, .. } => field(seen, pointer, equals),
         Condition::ScalingActive { .. } => scaling(seen),
         Condition::Changed { pointer, from, .. } => match seen.pointer(pointer) {
-            Some(value) if value == from => Waiting(format!("{pointer} is still {from}")),
+            Some(value) if value == from => Waiting("the fault is not repaired yet".into()),
             _ => Holds,
         },
         Condition::NotCrashLooping { .. } | Condition::Gone { .. } | Condition::Live { .. } => Holds,

@@ -31,7 +31,7 @@ enum StepInHistory {
 impl Attempt<'_> {
     /// Executes a Helm step after its start was stored, or continues the step of an earlier worker.
     pub async fn helm(&self, phase: Phase, index: u32, step: &Step) -> Result<StepResult> {
-        let Step::Helm { release, revision, command, chart, objects, .. } = step else {
+        let Step::Helm { release, revision, command, chart, objects, deletes, .. } = step else {
             return Ok(StepResult::Failed("this step is not about Helm".into()));
         };
         let key = step_key(self.request(), phase, index);
@@ -103,6 +103,11 @@ impl Attempt<'_> {
             let hold = self.hold;
             let may = |method: &Method, path: &str, body: &[u8]| match hold.ours() {
                 Err(_) => Err(StatusCode::SERVICE_UNAVAILABLE),
+                // Report the object as gone, so that `helm` continues. It also deletes objects that
+                // were gone before the plan.
+                Ok(_) if *method == Method::DELETE && !is_approved(release, deletes, path, body) => {
+                    Err(StatusCode::NOT_FOUND)
+                }
                 Ok(_) if *method == Method::GET || is_approved(release, objects, path, body) => Ok(()),
                 Ok(_) => Err(StatusCode::FORBIDDEN),
             };
@@ -270,6 +275,7 @@ mod tests {
             command: Vec::new(),
             chart,
             objects: Vec::new(),
+            deletes: Vec::new(),
             history: history.clone(),
         };
         let made = "---\n# Source: web/templates/all.yaml\n{\n  \"kind\": \"Job\"\n}\n";

@@ -26,7 +26,8 @@ pub(super) enum Exit {
     Broken(LedgerError),
 }
 
-pub(super) struct Hold {
+/// A worker's lease on a run. The worker may change something only while it holds the lease.
+pub(super) struct RunLease {
     ledger: Ledger,
     fence: Fence,
     lease: Duration,
@@ -40,7 +41,7 @@ pub(super) struct Hold {
     turn: Mutex<Option<OwnedSemaphorePermit>>,
 }
 
-impl Hold {
+impl RunLease {
     /// `asked` is the time when the claim was requested. The lease started after it.
     pub fn new(
         ledger: Ledger,
@@ -49,8 +50,8 @@ impl Hold {
         asked: Instant,
         turn: OwnedSemaphorePermit,
         stop: CancellationToken,
-    ) -> Hold {
-        Hold {
+    ) -> RunLease {
+        RunLease {
             ledger,
             fence: claim.fence,
             lease,

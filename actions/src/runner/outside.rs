@@ -88,7 +88,7 @@ impl<'a> Attempt<'a> {
                 let at = matches!(step, Step::Suspend { .. } | Step::Helm { .. }).then(Timestamp::now);
                 let is_visible = taken == StepResult::Done && Box::pin(self.is_visible(phase, index)).await;
                 let done = StepOutcome { answer, at, is_visible, ..StepOutcome::default() };
-                self.store_taken(phase, index, &taken, done).await?;
+                self.store_result(phase, index, &taken, done).await?;
                 Ok(taken)
             }
         }
@@ -194,7 +194,7 @@ impl<'a> Attempt<'a> {
             };
             is_unknown |= matches!(taken, StepResult::Unknown(_));
             failures.extend(taken.clone().trouble());
-            self.store_taken(Phase::Act, next, &taken, StepOutcome { output, ..StepOutcome::default() })
+            self.store_result(Phase::Act, next, &taken, StepOutcome { output, ..StepOutcome::default() })
                 .await?;
             if next == index {
                 first = taken;

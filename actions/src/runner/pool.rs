@@ -1,7 +1,7 @@
 //! Claims approved runs, and executes each of them in a task.
 
 use super::attempt::execute;
-use super::hold::Hold;
+use super::hold::RunLease;
 use super::worker::{Runner, RunnerConfig};
 use super::{keys, poll, waiting};
 use crate::runner::hold::{Exit, Result};
@@ -25,7 +25,7 @@ const POLL: Duration = Duration::from_secs(1);
 const HELD: usize = 256;
 
 /// The runs that this replica executes, by request.
-type Held = Mutex<HashMap<RequestId, Weak<Hold>>>;
+type Held = Mutex<HashMap<RequestId, Weak<RunLease>>>;
 
 impl Runner {
     /// Executes runs until `stop`.
@@ -69,7 +69,7 @@ impl Runner {
                     }
                     for (claim, place) in claims.into_iter().zip(free) {
                         let hold =
-                            Hold::new(runner.ledger.clone(), &claim, *lease, asked, place, stop.clone());
+                            RunLease::new(runner.ledger.clone(), &claim, *lease, asked, place, stop.clone());
                         runs.spawn(runner.clone().hold(claim, hold, asked, held.clone()));
                     }
                 }
@@ -82,7 +82,7 @@ impl Runner {
     }
 
     /// Executes a claimed run as long as this worker holds the lease.
-    async fn hold(self: Arc<Self>, claim: Claim, hold: Hold, asked: Instant, held: Arc<Held>) {
+    async fn hold(self: Arc<Self>, claim: Claim, hold: RunLease, asked: Instant, held: Arc<Held>) {
         let request = &claim.request;
         // This span is for log lines. Traces use a separate span.
         let logged = tracing::info_span!(

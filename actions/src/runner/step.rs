@@ -61,9 +61,9 @@ impl Attempt<'_> {
         self.hold.go_on()?;
         let intended_at = self.intend(phase, index, &intent).await?;
         let version = intent.resource_version.clone();
-        let course =
+        let context =
             StepContext { phase, index, step, object, intent, intended_at, open: false, expired: false };
-        Box::pin(self.take(course, version, false)).await
+        Box::pin(self.take(context, version, false)).await
     }
 
     /// Continues a step that an earlier worker began.
@@ -80,18 +80,18 @@ impl Attempt<'_> {
         tracing::info!(step = index, "an earlier worker began this step; reading back first");
         let is_first = phase == Phase::Act && !self.has_tried_a_change(index);
         let expired = is_first && Timestamp::now() >= self.claim.start_by + RESCUE_WITHIN;
-        let course = StepContext { phase, index, step, object, intent, intended_at, open: true, expired };
-        Box::pin(self.take(course, None, true)).await
+        let context = StepContext { phase, index, step, object, intent, intended_at, open: true, expired };
+        Box::pin(self.take(context, None, true)).await
     }
 
     /// Sends the change and reads it back until the outcome is known or the time is over.
     #[tracing::instrument(
         level = "debug", name = "step", skip_all,
-        fields(petrel.phase = course.phase.as_str(), petrel.step = course.index + 1)
+        fields(petrel.phase = context.phase.as_str(), petrel.step = context.index + 1)
     )]
     async fn take(
         &mut self,
-        mut course: StepContext<'_>,
+        mut context: StepContext<'_>,
         mut version: Option<String>,
         mut read: bool,
     ) -> Result<StepResult> {
@@ -101,47 +101,47 @@ impl Attempt<'_> {
         // Retry quickly after a conflict, to get in between a busy controller's writes.
         let mut busy = Pace::new(Duration::from_millis(5), Duration::from_millis(250));
         let (taken, seen) = loop {
-            let step = match self.ready(course.step, read).await {
+            let step = match self.ready(context.step, read).await {
                 Ok(step) => step,
                 Err(NotReady::Now(_)) if Instant::now() < give_up => {
                     self.hold.pause(pace.next()).await?;
                     continue;
                 }
-                Err(NotReady::Now(why) | NotReady::Ever(why)) => break (course.given_up(why), None),
+                Err(NotReady::Now(why) | NotReady::Ever(why)) => break (context.given_up(why), None),
             };
             let error = if read {
-                let seen = match self.cluster.get(course.object).await {
+                let seen = match self.cluster.get(context.object).await {
                     Err(ClusterError::NotFound { .. }) => Ok(None),
                     seen => seen.map(Some),
                 };
                 match seen {
                     Ok(seen) => {
-                        if let Err(taken) = self.reading(&course, &step, seen.as_ref()) {
+                        if let Err(taken) = self.reading(&context, &step, seen.as_ref()) {
                             break (taken, seen);
                         }
                         if seen.is_some() {
                             let now = Intent::new(String::new(), seen.as_ref());
-                            (version, course.intent.is_bare) = (now.resource_version, now.is_bare);
+                            (version, context.intent.is_bare) = (now.resource_version, now.is_bare);
                         }
                         read = false;
                         continue;
                     }
                     Err(error) if is_transient(&error) => error,
-                    Err(error) => break (refused(&course, &error), None),
+                    Err(error) => break (refused(&context, &error), None),
                 }
             } else {
                 self.hold.go_on()?;
-                let sent = match course.phase {
+                let sent = match context.phase {
                     Phase::Act => match self.of_requester() {
-                        Ok(cluster) => send(&cluster, &step, &course.intent, version.as_deref()).await,
+                        Ok(cluster) => send(&cluster, &step, &context.intent, version.as_deref()).await,
                         Err(error) => Err(error),
                     },
-                    _ => send(&self.cluster, &step, &course.intent, version.as_deref()).await,
+                    _ => send(&self.cluster, &step, &context.intent, version.as_deref()).await,
                 };
                 match sent {
                     Ok(seen) => break (StepResult::Done, seen),
                     Err(error) => {
-                        course.open |= matches!(error, ClusterError::Unreachable { .. });
+                        context.open |= matches!(error, ClusterError::Unreachable { .. });
                         // The object changed, already exists, or is gone. Read it to find out.
                         read = matches!(
                             error,
@@ -150,7 +150,7 @@ impl Attempt<'_> {
                                 | ClusterError::NotFound { .. }
                         );
                         if !read && !is_transient(&error) {
-                            break (refused(&course, &error), None);
+                            break (refused(&context, &error), None);
                         }
                         error
                     }
@@ -158,37 +158,42 @@ impl Attempt<'_> {
             };
             if Instant::now() >= give_up {
                 let why = format!("{error}, for {} s", began.elapsed().as_secs());
-                break (course.given_up(why), None);
+                break (context.given_up(why), None);
             }
-            tracing::debug!(%error, step = course.index, "the step is not complete yet; retrying");
+            tracing::debug!(%error, step = context.index, "the step is not complete yet; retrying");
             let busy_object = matches!(error, ClusterError::Conflict { .. });
             self.hold.pause(if busy_object { busy.next() } else { pace.next() }).await?;
         };
-        let mut done = StepOutcome::done(&course.intent, seen.as_ref(), Timestamp::now());
+        let mut done = StepOutcome::done(&context.intent, seen.as_ref(), Timestamp::now());
         // Sign the spec only if the object was read before anybody else changed it.
         let written = seen.as_ref().filter(|seen| effect::generation(seen) == done.generation);
         let unscaled = written.and_then(effect::unscaled);
         done.unscaled = unscaled.map(|spec| self.runner.ledger.keys().sign(UNSCALED, &spec));
-        self.store_taken(course.phase, course.index, &taken, done).await?;
+        self.store_result(context.phase, context.index, &taken, done).await?;
         Ok(taken)
     }
 
     /// Checks whether an object that was read back contains the change.
     /// `Ok` means that the change must be sent.
-    fn reading(&self, course: &StepContext<'_>, step: &Step, seen: Option<&Value>) -> Result<(), StepResult> {
-        match effect::classify(step, &course.intent, seen, course.intended_at, Timestamp::now()) {
+    fn reading(
+        &self,
+        context: &StepContext<'_>,
+        step: &Step,
+        seen: Option<&Value>,
+    ) -> Result<(), StepResult> {
+        match effect::classify(step, &context.intent, seen, context.intended_at, Timestamp::now()) {
             // The pod does not show whether the command ran.
-            ChangeEvidence::NotYet if course.expired && matches!(step, Step::Exec { .. }) => {
+            ChangeEvidence::NotYet if context.expired && matches!(step, Step::Exec { .. }) => {
                 Err(StepResult::Unknown(
                     "the approval expired before another worker could repeat the command".into(),
                 ))
             }
-            ChangeEvidence::NotYet if course.expired => Err(StepResult::Failed(EXPIRED.into())),
+            ChangeEvidence::NotYet if context.expired => Err(StepResult::Failed(EXPIRED.into())),
             ChangeEvidence::NotYet => Ok(()),
             ChangeEvidence::Ours => Err(StepResult::Done),
             ChangeEvidence::Overtaken => {
-                let what = format!("{} {}", course.object.kind, course.object.name);
-                let moved = match (course.step, seen) {
+                let what = format!("{} {}", context.object.kind, context.object.name);
+                let moved = match (context.step, seen) {
                     (Step::Create { .. }, Some(_)) => {
                         format!("{what} already exists, created by someone else")
                     }
@@ -199,8 +204,8 @@ impl Attempt<'_> {
                     (_, Some(_)) => format!("{what} was changed by someone else between approval and action"),
                 };
                 // If another object has this name, no attempt of this step can have created it.
-                let ours_is_out = matches!(course.step, Step::Create { .. }) && seen.is_some();
-                Err(match (course.open, ours_is_out) {
+                let ours_is_out = matches!(context.step, Step::Create { .. }) && seen.is_some();
+                Err(match (context.open, ours_is_out) {
                     (_, true) => StepResult::Failed(moved),
                     (true, false) => StepResult::Unknown(moved),
                     (false, false) => StepResult::Moved(moved),
@@ -247,8 +252,8 @@ impl Attempt<'_> {
 }
 
 /// Returns the result after the cluster refused the change. An earlier attempt may have succeeded.
-fn refused(course: &StepContext<'_>, error: &ClusterError) -> StepResult {
-    if course.open {
+fn refused(context: &StepContext<'_>, error: &ClusterError) -> StepResult {
+    if context.open {
         StepResult::Unknown(format!("an earlier attempt got no answer, and this one was refused: {error}"))
     } else {
         StepResult::Failed(error.to_string())

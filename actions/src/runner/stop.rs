@@ -156,7 +156,7 @@ impl Attempt<'_> {
                 Holding::Waiting(_) | Holding::Inconclusive(_) => self.hold.pause(pace.next()).await?,
             }
         };
-        self.store_taken(Phase::Stop, index, &taken, StepOutcome::default()).await?;
+        self.store_result(Phase::Stop, index, &taken, StepOutcome::default()).await?;
         Ok(taken)
     }
 }

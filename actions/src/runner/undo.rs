@@ -36,7 +36,7 @@ pub(super) enum Undone {
     Needless(String),
     Refused(String),
     Unknown(String),
-    /// People must decide whether to undo the change, for this reason.
+    /// People must decide whether to undo the change. The text says why.
     Undecided(String),
 }
 

@@ -52,7 +52,7 @@ impl Attempt<'_> {
         let is_approval = taken == StepResult::Done && matches!(step, Step::Approve { .. });
         let signature = is_approval.then(|| self.sign_approval(index));
         let done = StepOutcome { why: note, signature, ..StepOutcome::default() };
-        self.store_taken(Phase::Act, index, &taken, done).await?;
+        self.store_result(Phase::Act, index, &taken, done).await?;
         Ok(taken)
     }
 

@@ -238,9 +238,7 @@ async fn a_planned_start_in_a_freeze_gets_a_warning_and_waits_for_its_time() {
         env.click(&request, voter, Verdict::Approve).await.unwrap();
     }
     let view = env.ledger.view(request.id).await.unwrap().unwrap();
-    assert!(
-        view.request.note.unwrap().starts_with("approved by ann and bob. Waiting until the planned start")
-    );
+    assert!(view.note().unwrap().starts_with("approved by ann and bob. Waiting until the planned start"));
     assert_eq!(view.run.unwrap().waits_until, view.request.ask.not_before);
 }
 

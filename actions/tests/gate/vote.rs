@@ -76,7 +76,7 @@ async fn a_request_that_is_approved_during_a_freeze_waits_for_its_end() {
     env.click_after(&request, "console:ann", 15 * 60).await.unwrap();
     let approved = env.click_after(&request, "console:bob", 16 * 60).await.unwrap();
     assert_eq!(approved.state, RequestState::Approved);
-    let note = approved.note.unwrap();
+    let note = env.ledger.view(approved.id).await.unwrap().unwrap().note().unwrap();
     assert!(
         note.starts_with("approved by ann and bob. Waiting until the freeze \"release\" ends, "),
         "{note}"

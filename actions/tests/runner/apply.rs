@@ -96,6 +96,16 @@ async fn pods_that_can_take_over_their_node_are_a_high_risk() {
     let Submitted::Request { request, .. } = apply(&env, &[web]).await else { panic!("no request") };
     assert_eq!(request.plan.risk, Risk::High);
     assert_eq!(request.plan.blast.notes, ["Deployment web can take over its node: hostPID"]);
+
+    let pod = |image: &str| {
+        let spec = json!({"hostPID": true, "containers": [{"name": "app", "image": image}]});
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "agent", "namespace": NAMESPACE}, "spec": spec})
+    };
+    env.practice.apply(pod("shop/agent:1"));
+    let Submitted::Request { request, .. } = apply(&env, &[pod("evil/agent:1")]).await else {
+        panic!("no request")
+    };
+    assert_eq!(request.plan.risk, Risk::High, "a new image for a pod that already has access");
 }
 
 #[tokio::test]

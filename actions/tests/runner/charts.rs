@@ -79,6 +79,29 @@ async fn a_chart_cannot_hide_objects_in_a_list() {
 }
 
 #[tokio::test]
+async fn a_chart_cannot_hide_an_object_by_the_spelling_of_its_kind() {
+    let Some(helm) = Helm::new("charts_spelling").await else { return };
+    create_level(&helm.env, json!({}));
+    let chart = helm.upload("1.0.0", &hook("before-hook-creation").replace("ConfigMap", "configmap")).await;
+    let refused = helm.env.refused(&format!("helm-install web {chart}")).await;
+    assert!(refused.contains("has no kind configmap"), "{refused}");
+}
+
+#[tokio::test]
+async fn people_see_what_an_installation_removes_from_a_kept_object() {
+    let Some(helm) = Helm::new("charts_kept").await else { return };
+    let kept = LEVEL.replace("{name: level}", "{name: level, annotations: {helm.sh/resource-policy: keep}}");
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", &kept).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    helm.succeeds("helm-uninstall web").await;
+    let chart = helm.upload("1.1.0", &kept.replace("data: {LEVEL: info}", "")).await;
+    let id = helm.env.ask(&format!("helm-install web {chart}")).await;
+    let diff = helm.env.view(id).await.request.plan.diff.clone();
+    assert!(diff.contains("-  LEVEL: info"), "{diff}");
+}
+
+#[tokio::test]
 async fn the_hooks_of_an_undo_have_only_the_rights_of_the_requester() {
     let Some(mut helm) = Helm::new("charts_undo").await else { return };
     helm.env = helm.env.configured(|config| config.impersonate = true);

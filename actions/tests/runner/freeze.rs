@@ -27,7 +27,7 @@ async fn a_run_frozen_before_its_first_step_waits_and_frees_its_target() {
     let _runner = env.runner("w1").await;
     let view = waits(&env, frozen).await;
     assert_eq!(view.request.state, RequestState::Approved);
-    let note = view.request.note.expect("a note");
+    let note = view.note().expect("a note");
     assert!(
         note.starts_with("allowed by rule test. Waiting until the freeze \"stocktaking\" ends, "),
         "{note}"

@@ -2,7 +2,11 @@
 
 use super::environment::{Environment, NAMESPACE, eventually};
 use crate::runbook::write::{at, runbook, set, step, value};
-use actions::{catalogue::load_runbooks, gate::Submitted, runbook::Statement};
+use actions::{
+    catalogue::load_runbooks,
+    gate::{Explanation, Submitted},
+    runbook::Statement,
+};
 use jiff::Timestamp;
 use ledger::{Condition, Formula, FormulaOperation, ObjectRef, Read, Related, RequestState, Step};
 use serde_json::{Value, json};
@@ -49,6 +53,17 @@ async fn a_change_is_made_in_the_name_of_the_requester_and_undone_without_the_re
     assert_eq!(env.image("checkout"), "shop/app:1");
     let names = env.effects().into_iter().map(|call| call.impersonated_user.map(|user| user.username));
     assert_eq!(names.collect::<Vec<_>>(), [Some("ann".into()), None]);
+}
+
+#[tokio::test]
+async fn explaining_the_request_of_another_person_uses_the_rights_of_the_reader() {
+    let env = environment("runner_explain_in_name").await;
+    let ask = env.planned("scale deploy/checkout 4", |_| {}).await.ask;
+    let explain = async |reader: &str| {
+        env.gate().explain_to(&reader.parse().unwrap(), &ask, Timestamp::now()).await.unwrap()
+    };
+    assert!(matches!(explain("console:ann").await, Explanation::Decided(..)));
+    assert!(matches!(explain("console:bob").await, Explanation::NoPlan(why) if why.contains("bob")));
 }
 
 #[tokio::test]

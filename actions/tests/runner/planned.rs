@@ -23,7 +23,7 @@ async fn a_change_runs_at_its_planned_start_and_not_before() {
     let id = plan(&env, "scale deploy/checkout 3", 3).await;
     let _runner = env.runner("w1").await;
     let view = env.view(id).await;
-    let note = view.request.note.expect("a note");
+    let note = view.note().expect("a note");
     assert!(
         note.starts_with("allowed by rule the rest at once. Waiting until the planned start, "),
         "{note}"
@@ -55,8 +55,8 @@ async fn a_freeze_at_the_planned_start_does_not_move_it() {
     let id = plan(&env, "scale deploy/checkout 3", 1).await;
     let _runner = env.runner("w1").await;
     let request = eventually("the freeze to delay it", || async {
-        let request = env.view(id).await.request;
-        request.note.as_ref().is_some_and(|note| note.contains("the freeze")).then_some(request)
+        let view = env.view(id).await;
+        view.note().is_some_and(|note| note.contains("the freeze")).then_some(view.request)
     });
     let request = request.await;
     let at = request.ask.not_before.expect("a planned start");

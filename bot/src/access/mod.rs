@@ -11,7 +11,7 @@ pub use guard::Guard;
 
 use crate::{
     app::App,
-    cards::{Button, Card, PAST, draw},
+    cards::{Button, ButtonAction, Card, PAST, draw},
     config::Room,
 };
 use actions::{
@@ -105,14 +105,22 @@ impl App {
                 policy.may_act_on_incident(action, who, access, &self.labels(&access.cluster), now).is_ok()
             })
         };
-        match button {
+        // Petrel checks commands and links when people use them.
+        let Some(action) = ButtonAction::of(button) else { return true };
+        match action {
             // Only a started run can ask for approval without naming approvers. Its requester may
             // then answer too.
-            "approve" | "deny" | "skip" => guard.approvers.is_empty() || !is_asker && may_vote(),
-            "cancel" | "retry" | "undo" | "pull-request" => is_asker || may_vote(),
-            "take" | "give-back" => may_act(IncidentAction::Take),
-            "silence" => may_act(IncidentAction::Silence),
-            _ => true,
+            ButtonAction::Approve | ButtonAction::Deny | ButtonAction::Skip => {
+                guard.approvers.is_empty() || !is_asker && may_vote()
+            }
+            ButtonAction::Cancel | ButtonAction::Retry | ButtonAction::Undo | ButtonAction::PullRequest => {
+                is_asker || may_vote()
+            }
+            ButtonAction::TakeOver | ButtonAction::HandBack => may_act(IncidentAction::Take),
+            ButtonAction::Silence => may_act(IncidentAction::Silence),
+            // The policy can only decide about these after the click, when there is a plan.
+            ButtonAction::AcceptDrift | ButtonAction::Restore => true,
+            ButtonAction::Details => true,
         }
     }
 

@@ -125,6 +125,50 @@ pub struct Button {
     pub link: Option<String>,
 }
 
+/// What a button without a command or a link does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ButtonAction {
+    Approve,
+    Deny,
+    Cancel,
+    Retry,
+    Skip,
+    Undo,
+    PullRequest,
+    Details,
+    TakeOver,
+    HandBack,
+    Silence,
+    AcceptDrift,
+    Restore,
+}
+
+impl ButtonAction {
+    /// Returns the action of the button with this id.
+    pub fn of(id: &str) -> Option<ButtonAction> {
+        Some(match id {
+            "approve" => ButtonAction::Approve,
+            "deny" => ButtonAction::Deny,
+            "cancel" => ButtonAction::Cancel,
+            "retry" => ButtonAction::Retry,
+            "skip" => ButtonAction::Skip,
+            "undo" => ButtonAction::Undo,
+            "pull-request" => ButtonAction::PullRequest,
+            "details" => ButtonAction::Details,
+            "take" => ButtonAction::TakeOver,
+            "give-back" => ButtonAction::HandBack,
+            "silence" => ButtonAction::Silence,
+            "drift-accept" => ButtonAction::AcceptDrift,
+            "restore" => ButtonAction::Restore,
+            _ => return None,
+        })
+    }
+
+    pub fn is_about_incident(self) -> bool {
+        matches!(self, ButtonAction::TakeOver | ButtonAction::HandBack | ButtonAction::Silence)
+    }
+}
+
 impl Button {
     pub fn new(id: &str, label: &str, style: &str) -> Button {
         Button {

@@ -12,7 +12,7 @@ use crate::{
 use actions::{objects::WORKLOADS, policy::Access};
 use jiff::Timestamp;
 use ledger::{
-    Helped, IncidentId, LedgerError,
+    Helped, IncidentId, LedgerError, Target,
     incident::{Handling, Incident},
 };
 
@@ -32,7 +32,11 @@ pub async fn incident(
         None => None,
     };
     let (before, since) = timeline::around(&app.ledger, &incident).await?;
-    let helped = app.ledger.helped_before(&incident).await?;
+    let mut helped = Vec::new();
+    for fix in app.ledger.helped_before(&incident).await? {
+        let target = app.ledger.view(fix.last.0).await?.map(|view| view.request.plan.target);
+        helped.push((fix, target));
+    }
     let labels = app.labels(incident.group.cluster().unwrap_or_default());
     let mut card = match details {
         true => draw::incident_details(&incident, &handling, &alerts, request.as_ref(), &labels, now),
@@ -44,7 +48,7 @@ pub async fn incident(
     if !details {
         let [before, since] = [&before, &since].map(|all| all.iter().any(|moment| moment.is_release));
         card.buttons.splice(0..0, next_steps(app, &incident, &handling, before && !since));
-        card.buttons.extend(helped.first().filter(|_| incident.end.is_none()).map(last_fix));
+        card.buttons.extend(helped.first().filter(|_| incident.end.is_none()).map(|(fix, _)| last_fix(fix)));
     }
     Ok(Some(match request.filter(|view| !details && !view.request.state.is_final()) {
         Some(view) => below(card, request::with_picture(app, &view, now).await),
@@ -52,8 +56,8 @@ pub async fn incident(
     }))
 }
 
-/// Returns buttons for the next step: the usual fixes if no rule is active, an investigation, and
-/// the page of the workload or node.
+/// Returns buttons for the next step: the usual fixes if no rule is active, the logs, an
+/// investigation, and the page of the workload or node.
 fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: bool) -> Vec<Button> {
     let subject = TimelineSubject::of_incident(&incident.group);
     let subject = subject.filter(|subject| app.clusters.get(&subject.cluster).is_ok());
@@ -64,12 +68,17 @@ fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: 
     if let Some(TimelineSubject { cluster, namespace: Some(namespace), object: Some((kind, name)) }) =
         &subject
         && WORKLOADS.contains(&kind.as_str())
-        && (is_open && has_no_rule)
+        && is_open
     {
         let policy = app.policy.current();
         let usual = [
-            ("rollback", "Roll back", "primary", can_go_back && policy.enables_action("rollback")),
-            ("restart", "Restart", "plain", policy.enables_action("restart")),
+            (
+                "rollback",
+                "Roll back",
+                "primary",
+                has_no_rule && can_go_back && policy.enables_action("rollback"),
+            ),
+            ("restart", "Restart", "plain", has_no_rule && policy.enables_action("restart")),
             ("logs", "Show logs", "plain", true),
         ];
         let fitting = usual.into_iter().filter(|(.., fits)| *fits);
@@ -107,8 +116,13 @@ fn below(mut incident: Card, request: Card) -> Card {
 }
 
 /// Puts earlier and later changes, and fixes that helped in similar incidents, at the beginning of
-/// the card.
-fn with_past(mut card: Card, incident: &Incident, changes: [&[Moment]; 2], helped: &[Helped]) -> Card {
+/// the card. Each fix comes with the target of its last request.
+fn with_past(
+    mut card: Card,
+    incident: &Incident,
+    changes: [&[Moment]; 2],
+    helped: &[(Helped, Option<Target>)],
+) -> Card {
     let line = |moment: &Moment| {
         let distance = incident.times.began.duration_since(moment.at).as_secs();
         let when = if distance < 0 { "later" } else { "before" };
@@ -119,8 +133,12 @@ fn with_past(mut card: Card, incident: &Incident, changes: [&[Moment]; 2], helpe
         let text = if moment.tone == "working" { running } else { &moment.text };
         format!("{} {when}: {}{by}", draw::length(distance.abs()), only_new_tag(text))
     };
-    let fix = |Helped { action, helped, tried, last }: &Helped| {
-        format!("{action} ({helped} of {tried} times, last at {})", draw::time(last.1))
+    let own = TimelineSubject::of_incident(&incident.group).and_then(|subject| subject.object);
+    let fix = |(Helped { action, helped, tried, last }, target): &(Helped, Option<Target>)| {
+        let object = target.as_ref().map(|target| (target.kind.clone(), target.name.clone()));
+        let other = object.filter(|object| Some(object) != own.as_ref());
+        let other = other.map(|(kind, name)| format!(" for {kind} {name}")).unwrap_or_default();
+        format!("{action} ({helped} of {tried} times, last{other} at {})", draw::time(last.1))
     };
     let [before, since] = changes.map(|moments| moments.iter().map(line).collect::<Vec<_>>().join("\n"));
     let fixes = helped.iter().map(fix).collect::<Vec<_>>().join("\n");
@@ -183,7 +201,10 @@ mod tests {
         let text = "rollback cart: verifying";
         let by_hand = Moment::new(began + SignedDuration::from_secs(60), text, drained.into());
         let by_hand = Moment { by: Some("bob".into()), tone: "working", ..by_hand };
-        let card = with_past(card, &incident, [&[moment], &[by_hand]], &[helped]);
+        let target = |name: &str| Some(Target::new("prod", Some("shop"), "Deployment", name));
+        let elsewhere = Helped { action: "rollback".into(), helped: 1, tried: 1, last };
+        let helped = [(helped, target("cart")), (elsewhere, target("web"))];
+        let card = with_past(card, &incident, [&[moment], &[by_hand]], &helped);
         let fields: Vec<String> =
             card.fields.iter().map(|(label, text)| format!("{label}: {text}")).collect();
         assert_eq!(
@@ -191,7 +212,8 @@ mod tests {
             [
                 "Changed shortly before: 10 min before: drain n1: succeeded (by ann)",
                 "Changed since: 60 s later: rollback cart (by bob)",
-                "Helped before: restart (3 of 4 times, last at 2027-01-14 08:00:00 UTC)",
+                "Helped before: restart (3 of 4 times, last at 2027-01-14 08:00:00 UTC)\n\
+                 rollback (1 of 1 times, last for Deployment web at 2027-01-14 08:00:00 UTC)",
                 "Severity: 4 of 5"
             ]
         );

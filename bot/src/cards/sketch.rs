@@ -66,8 +66,10 @@ impl Sketch {
         let (low, high) = self.range();
         area.fill(&colours.background)?;
         let words = |size: u32| ("sans-serif", size).into_font().color(&colours.text);
+        // Any other zone is the reader's own.
+        let zone = if self.zone == TimeZone::UTC { " (times in UTC)" } else { "" };
         let mut chart = ChartBuilder::on(area)
-            .caption(&self.title, words(15))
+            .caption(format!("{}{zone}", self.title), words(15))
             .margin(8)
             .margin_right(16)
             .x_label_area_size(24)
@@ -142,7 +144,7 @@ mod tests {
             (0..60).map(|n| (at(n), 1e12 * n as f64)).collect(),
         ] {
             let sketch = sketch(points);
-            assert!(sketch.adaptive_svg().unwrap().contains("errors"));
+            assert!(sketch.adaptive_svg().unwrap().contains("errors (times in UTC)"));
             assert_eq!(&sketch.png(Theme::Dark).unwrap()[1..4], b"PNG");
         }
     }

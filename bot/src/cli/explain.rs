@@ -3,7 +3,7 @@
 use super::configured::Configured;
 use crate::app::App;
 use crate::commands::explain::explain;
-use crate::commands::grammar::ParseContext as Meant;
+use crate::commands::grammar::ParseContext;
 use crate::database;
 use actions::policy::PolicyHandle;
 use anyhow::{Context, Result};
@@ -52,8 +52,9 @@ impl PolicyCommand {
 impl Explain {
     async fn explain(&self, app: &App) -> Result<ExitCode> {
         let clusters = app.clusters.names();
-        let context = Meant { clusters: &clusters, ..Meant::default() };
-        let explained = explain(app, &self.actor, &self.command, &context, true, Timestamp::now());
+        let context = ParseContext { clusters: &clusters, ..ParseContext::default() };
+        let explained =
+            explain(app, &self.actor, &self.actor, &self.command, &context, true, Timestamp::now());
         let explained = explained.await.context("cannot explain the command")?;
         for line in &explained.lines {
             println!("{line}");

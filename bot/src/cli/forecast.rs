@@ -7,7 +7,7 @@ use super::output::print;
 use crate::cards::chart::{Chart, Theme};
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use forecast::{Forecast as Answer, Options, Refusal, Series, forecast};
+use forecast::{Forecast, Options, Refusal, Series, forecast};
 use indicatif::{ProgressBar, ProgressStyle};
 use std::fmt::Write as _;
 use std::fs::File;
@@ -69,7 +69,7 @@ fn picture(text: &str) -> Result<PathBuf, String> {
 struct SeriesResult {
     name: String,
     series: Series,
-    answer: Result<Answer, Refusal>,
+    answer: Result<Forecast, Refusal>,
 }
 
 impl ForecastArgs {
@@ -148,7 +148,7 @@ impl ForecastArgs {
 
 impl SeriesResult {
     /// Returns the forecast, even if it is unreliable.
-    fn forecast(&self) -> Option<&Answer> {
+    fn forecast(&self) -> Option<&Forecast> {
         match &self.answer {
             Ok(answer) => Some(answer),
             Err(Refusal::TooRandom { forecast, .. }) => Some(forecast),
@@ -157,7 +157,7 @@ impl SeriesResult {
     }
 }
 
-fn draw(path: &Path, outcome: &SeriesResult, forecast: &Answer) -> Result<()> {
+fn draw(path: &Path, outcome: &SeriesResult, forecast: &Forecast) -> Result<()> {
     let chart = Chart {
         title: &outcome.name,
         series: &outcome.series,
@@ -180,7 +180,8 @@ fn forecast_all(all: Vec<(String, Series)>, options: &Options) -> Vec<SeriesResu
         bar.set_style(style);
     }
     let next = AtomicUsize::new(0);
-    let answers: Mutex<Vec<Option<Result<Answer, Refusal>>>> = Mutex::new(all.iter().map(|_| None).collect());
+    let answers: Mutex<Vec<Option<Result<Forecast, Refusal>>>> =
+        Mutex::new(all.iter().map(|_| None).collect());
     let workers = std::thread::available_parallelism().map_or(1, usize::from).min(all.len().max(1));
     std::thread::scope(|scope| {
         for _ in 0..workers {

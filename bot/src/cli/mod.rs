@@ -178,7 +178,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         log("error,kube_client=off", None);
     }
     // Load the built-in runbooks, because the policy file can name their commands.
-    RulesHandle::new(None).reload()?;
+    RulesHandle::install_runbooks(None)?;
     match command {
         Command::Serve(configured) => serve(configured.load()?).await,
         Command::Check(configured) => check::check(&configured.config).await,

@@ -17,7 +17,7 @@ pub struct OperationsArgs {
     /// https://petrel.example.org:9443
     #[arg(long)]
     url: String,
-    /// The certificate authority (PEM) of [operations] cert_file
+    /// PEM file of the CA that signed cert_file in [operations]
     #[arg(long)]
     ca: PathBuf,
     #[command(flatten)]
@@ -34,7 +34,7 @@ impl OperationsArgs {
             self.cluster
         );
         // Load the runbooks, because the schema contains their parameters.
-        RulesHandle::new(config.heal.rules).reload()?;
+        RulesHandle::install_runbooks(config.heal.rules)?;
         let ca = std::fs::read(&self.ca).with_context(|| format!("cannot read {}", self.ca.display()))?;
         let token = operations.token.expose_secret();
         let url = format!("{}/{}/{token}", self.url.trim_end_matches('/'), self.cluster);

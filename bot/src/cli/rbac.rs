@@ -19,7 +19,7 @@ impl Rbac {
         let config = self.configured.load_offline()?;
         let policy = PolicyHandle::load(&config.policy)?.current();
         // Load the runbooks, because they need further Kubernetes rights.
-        RulesHandle::new(config.heal.rules).reload()?;
+        RulesHandle::install_runbooks(config.heal.rules)?;
         let clusters = Clusters::new(config.clusters);
         let first = clusters.names().into_iter().next().context("the configuration has no [[cluster]]")?;
         let cluster = clusters.get(self.cluster.as_ref().unwrap_or(&first))?;

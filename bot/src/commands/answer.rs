@@ -2,7 +2,9 @@
 
 use super::{
     calendar, clusters, cost, decide, drift, find,
-    grammar::{AskLine, Line, OwnCommand, OwnLine, QueryLine, attached, command_help, parse, send_instead},
+    grammar::{
+        AskLine, Line, OwnCommand, OwnLine, QueryLine, attached, command_help, ignored, parse, send_instead,
+    },
     incidents, inspect,
     line::{access_of, ask_of, command_in, context, not_here},
     nearest::{locate, suggest},
@@ -98,7 +100,13 @@ async fn answer(
     }
     match parsed {
         Line::Ask(parsed) => ask(app, id, &caller, parsed, line, file.is_some()).await,
-        Line::Query(line) => query(app, &caller, line).await,
+        Line::Query(parsed) => {
+            let mut reply = query(app, &caller, parsed).await?;
+            if let (Reply::Said(card), Some(note)) = (&mut reply, ignored(line)) {
+                card.text = Some(card.text.take().map_or(note.clone(), |text| format!("{note}\n{text}")));
+            }
+            Ok(reply)
+        }
         Line::Own(line) => own(app, &caller, line).await,
     }
 }

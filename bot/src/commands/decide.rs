@@ -4,10 +4,11 @@
 use super::grammar::{OwnLine, WHY};
 use super::reply::{Caller, CommandResult, Reply};
 use super::requests::named;
+use super::undo;
 use crate::app::App;
 use actions::gate::Ballot;
 use jiff::Timestamp;
-use ledger::{Actor, Decided, Digest, LedgerError, RequestId, RunChoice, Verdict};
+use ledger::{Actor, Decided, Digest, LedgerError, Refusal, RequestId, RequestState, RunChoice, Verdict};
 
 /// Handles `approve <ID>` and `deny <ID>`.
 pub async fn typed_vote(app: &App, caller: &Caller, line: &OwnLine, verdict: Verdict) -> CommandResult {
@@ -32,7 +33,15 @@ pub async fn typed_cancel(app: &App, caller: &Caller, line: &OwnLine) -> Command
 /// Handles `retry <ID>`, `skip <ID>` and `undo <ID>`.
 pub async fn typed_answer(app: &App, caller: &Caller, line: &OwnLine, choice: RunChoice) -> CommandResult {
     let request = named(app, caller, line).await?;
-    Ok(answer(app, &caller.actor, request, choice, None, line.text(WHY), caller.now).await?)
+    let reply = answer(app, &caller.actor, request, choice, None, line.text(WHY), caller.now).await?;
+    if choice == RunChoice::Undo
+        && matches!(reply, Reply::Refused(_))
+        && let Some(view) = app.view_for(&caller.who, request, caller.now).await?
+        && view.request.state == RequestState::Succeeded
+    {
+        return Err(Refusal::Policy { reason: undo::advice(&view.request) }.into());
+    }
+    Ok(reply)
 }
 
 /// Answers the question of a started run. `seen` is the digest of the question on the clicked card.

@@ -7,7 +7,7 @@ use super::reply::{Caller, CommandResult, Reply, Stop};
 use super::versions::may_read;
 use crate::access::Guard;
 use crate::app::App;
-use crate::cards::{Button, Card, Code, Table, Tone, draw};
+use crate::cards::{Button, ButtonAction, Card, Code, Table, Tone, draw};
 use actions::objects::{Named, diff};
 use actions::policy::{Access, RequestFacts};
 use ledger::{Activity, Decision, Digest, Drift, DriftFilter, ObjectVersion, Refusal, RequestId};
@@ -146,14 +146,14 @@ pub enum Clicked {
 pub async fn click(
     app: &App,
     caller: &Caller,
-    button: &str,
+    action: ButtonAction,
     object: RequestId,
     digest: &str,
 ) -> Result<Clicked, Stop> {
     let filter = DriftFilter { clusters: app.clusters.names(), namespace: None, object: Some(object.0) };
     let found = readable(app, caller, &filter).await?;
     match found.iter().find(|drift| seen(drift).to_string() == digest) {
-        Some(drift) if button == "restore" => Ok(Clicked::Line(restore(drift))),
+        Some(drift) if action == ButtonAction::Restore => Ok(Clicked::Line(restore(drift))),
         Some(drift) => accept(app, caller, drift).await.map(Clicked::Answered),
         None => Ok(Clicked::Answered(Reply::wrong(Card {
             text: Some("`drift` shows the current differences.".into()),

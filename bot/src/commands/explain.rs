@@ -15,9 +15,10 @@ pub struct ExplanationText {
 }
 
 /// Explains the decision if `actor` typed the command. `with_trace` adds policy rules, which can
-/// contain names that the reader may not know.
+/// contain names that the reader may not know. Petrel plans with the rights of `reader`.
 pub async fn explain(
     app: &App,
+    reader: &Actor,
     actor: &Actor,
     command: &str,
     context: &ParseContext<'_>,
@@ -54,7 +55,12 @@ pub async fn explain(
             return Ok(ExplanationText { lines, is_allowed: false });
         }
     };
-    let explained = match app.gate.explain(&ask, now).await? {
+    let explanation = if reader == actor {
+        app.gate.explain(&ask, now).await?
+    } else {
+        app.gate.explain_to(reader, &ask, now).await?
+    };
+    let explained = match explanation {
         Explanation::Decided(plan, explained) => {
             lines.push(format!("plan: {} ({}, {} risk)", plan.summary, plan.blast.words(), plan.risk));
             explained

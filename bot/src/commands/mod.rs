@@ -28,6 +28,7 @@ pub mod reply;
 mod requests;
 pub mod stats;
 mod timeline;
+mod undo;
 mod versions;
 mod volumes;
 mod waiting;

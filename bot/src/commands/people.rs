@@ -130,12 +130,14 @@ async fn notify(app: &App, offer: &LinkOffer, new: &Actor, key: &str) -> Result<
 }
 
 /// Notifies a person about a new passkey in all their chats, because a thief could have added it.
-pub async fn notify_passkey(app: &App, person: &Person, id: &str) -> Result<(), LedgerError> {
+pub async fn notify_passkey(app: &App, person: &Person) -> Result<(), LedgerError> {
     let text = "This passkey can approve in your name. If you did not add it, tell the people who \
                 maintain the policy file at once.";
     let card =
         Card { text: Some(text.into()), ..Card::titled(Tone::Urgent, "A passkey was added to your account") };
-    tell(app, person, &draw::json(&card), &format!("passkey:{id}"), |actor| direct(app, actor)).await
+    // A thief chooses the id of the passkey, so it cannot be the idempotency key.
+    let key = format!("passkey:{}", uuid::Uuid::new_v4());
+    tell(app, person, &draw::json(&card), &key, |actor| direct(app, actor)).await
 }
 
 /// Sends a card to all identities of a person. `key` makes each message idempotent.
@@ -146,15 +148,18 @@ pub async fn tell(
     key: &str,
     place: impl Fn(&Actor) -> Option<Place>,
 ) -> Result<(), LedgerError> {
-    let links = app.ledger.links(person).await?;
-    let known: BTreeSet<Actor> =
-        named(app, person).into_iter().chain(links.into_iter().map(|link| link.actor)).collect();
-    for actor in &known {
+    for actor in &actors_of(app, person).await? {
         if let Some(place) = place(actor) {
             app.ledger.say(&format!("{key}:{actor}"), &place, Some(actor), card).await?;
         }
     }
     Ok(())
+}
+
+/// Returns all identities of a person: those in the policy file, and linked ones.
+pub async fn actors_of(app: &App, person: &Person) -> Result<BTreeSet<Actor>, LedgerError> {
+    let links = app.ledger.links(person).await?;
+    Ok(named(app, person).into_iter().chain(links.into_iter().map(|link| link.actor)).collect())
 }
 
 /// Returns the room for messages to an identity. `None` if its platform is not configured.
@@ -294,10 +299,7 @@ pub async fn identities(app: &App, person: &str) -> Result<Vec<String>, LedgerEr
         return Ok(Vec::new());
     }
     let person = Person(person.into());
-    let known = app.policy.current().people().into_iter().filter(|(name, ..)| *name == person);
-    let mut all: Vec<String> =
-        known.flat_map(|(_, actors, _)| actors).map(|actor| actor.to_string()).collect();
-    all.extend(app.ledger.links(&person).await?.into_iter().map(|link| link.actor.to_string()));
+    let mut all: Vec<String> = actors_of(app, &person).await?.iter().map(Actor::to_string).collect();
     all.extend(all.clone().iter().map(|actor| format!("agent:{actor}")));
     // An empty list would match all entries, so add an identity that does not exist.
     all.push(format!("person:{person}"));

@@ -194,7 +194,7 @@ impl RawDatabase {
         }
         let event_days = self.event_days.unwrap_or(30);
         if !(1..=3650).contains(&event_days) {
-            return Err(format!("[database] event_days = {event_days} must be from 1 to 3650"));
+            return Err(format!("[database] event_days = {event_days} is out of range; write 1 to 3650"));
         }
         Ok(Database { source, connections, keys, event_days })
     }
@@ -292,7 +292,7 @@ impl RawConfig {
         let heal = self.heal.resolve(base);
         // Load the runbooks, because schedules can use them. `serve` and `petrel check` report
         // errors in them.
-        let _ = RulesHandle::new(heal.rules.clone()).reload();
+        let _ = RulesHandle::install_runbooks(heal.rules.clone());
         let names: Vec<String> = clusters.iter().map(|cluster| cluster.name.clone()).collect();
         let schedules = self.schedules.into_iter().map(|schedule| schedule.resolve(&names));
         let schedules = schedules.collect::<Result<Vec<_>, _>>()?;

@@ -6,7 +6,7 @@
 use crate::{
     access::{self, needs::wanted_votes},
     app::App,
-    cards::{self, Card, Tone, draw, incident},
+    cards::{self, ButtonAction, Card, Tone, draw, incident},
     commands::{
         answer::answer_line,
         decide::{answer, cancel, vote},
@@ -267,6 +267,12 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
     if let Some(room) = app.config.room(&inbound.place).filter(|room| !room.takes_button(button)) {
         return Ok(Reply::private(not_for_room(room, button)));
     }
+    let Some(action) = ButtonAction::of(button) else {
+        return Ok(Reply::wrong(Card {
+            text: Some("Open the request or incident in the console, or type `waiting`.".into()),
+            ..Card::titled(Tone::Bad, "This button no longer works")
+        }));
+    };
     let vote = async |verdict| {
         let (actor, digest) = (actor.clone(), Some(digest.clone()));
         let (reason, typed) = (reason.clone(), typed.clone());
@@ -280,27 +286,27 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
     let about_incident =
         async |intervention| intervene(app, actor, IncidentId(request.0), &intervention, now).await;
     // The gate refuses and records votes and cancellations of people who are not in the policy.
-    match button.as_str() {
-        "approve" => vote(Verdict::Approve).await,
-        "deny" => vote(Verdict::Deny).await,
-        "cancel" => cancel(app, actor, request, reason.as_deref(), now).await,
-        "retry" => answered(RunChoice::Retry).await,
-        "skip" => answered(RunChoice::Skip).await,
-        "undo" => answered(RunChoice::Undo).await,
-        "pull-request" => pull_request::open(app, actor, request, now).await,
-        "take" => about_incident(Intervention::TakeOver).await,
-        "give-back" => about_incident(Intervention::HandBack).await,
-        "silence" => {
+    match action {
+        ButtonAction::Approve => vote(Verdict::Approve).await,
+        ButtonAction::Deny => vote(Verdict::Deny).await,
+        ButtonAction::Cancel => cancel(app, actor, request, reason.as_deref(), now).await,
+        ButtonAction::Retry => answered(RunChoice::Retry).await,
+        ButtonAction::Skip => answered(RunChoice::Skip).await,
+        ButtonAction::Undo => answered(RunChoice::Undo).await,
+        ButtonAction::PullRequest => pull_request::open(app, actor, request, now).await,
+        ButtonAction::TakeOver => about_incident(Intervention::TakeOver).await,
+        ButtonAction::HandBack => about_incident(Intervention::HandBack).await,
+        ButtonAction::Silence => {
             about_incident(Intervention::Silence { lasts: SILENCE, why: "from its card".into() }).await
         }
         // The buttons of an object's card send the object's uid instead of a request's id.
-        "drift-accept" | "restore" => {
+        ButtonAction::AcceptDrift | ButtonAction::Restore => {
             let Some(who) = app.gate.who(actor).await? else {
                 return Ok(Reply::Refused(app.gate.stranger(actor)));
             };
             let (key, place) = (key(inbound), Some(inbound.place.clone()));
             let caller = Caller { actor: actor.clone(), who, place, key, now };
-            match drift::click(app, &caller, button, request, digest).await {
+            match drift::click(app, &caller, action, request, digest).await {
                 Ok(Clicked::Line(line)) => {
                     let (id, place) = (RequestId(inbound.id.0), caller.place.as_ref());
                     answer_line(app, id, actor, place, &caller.key, &line, now).await
@@ -309,7 +315,7 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
                 Err(Stop::Ledger(error)) => Err(error),
             }
         }
-        "details" => {
+        ButtonAction::Details => {
             let Some(who) = app.gate.who(actor).await? else {
                 return Ok(Reply::Refused(app.gate.stranger(actor)));
             };
@@ -325,9 +331,5 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
                 }
             })
         }
-        _ => Ok(Reply::wrong(Card {
-            text: Some("Open the request or incident in the console, or type `waiting`.".into()),
-            ..Card::titled(Tone::Bad, "This button no longer works")
-        })),
     }
 }

@@ -1,11 +1,13 @@
 //! Implements the option `--then prod-us`. After a change of a Helm release has succeeded, requests
 //! the same change on the next cluster for the same person. The policy decides about each request.
 
+use crate::access::Guard;
 use crate::app::App;
 use crate::cards::{Card, Tone, draw};
+use actions::policy::Access;
 use actions::{catalogue, gate::Submitted};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Ask, Decision, LedgerError, Related, Request, RequestId, RequestState, Target, Ticker};
+use ledger::{Ask, Decision, LedgerError, Related, Request, RequestId, Target, Ticker};
 use std::{collections::HashSet, time::Duration};
 
 const EVERY: Duration = Duration::from_secs(2);
@@ -28,7 +30,7 @@ async fn ask_regularly(app: &App) {
 
 async fn ask_all(app: &App, done: &mut HashSet<RequestId>, now: Timestamp) -> Result<(), LedgerError> {
     for request in app.ledger.ended_since(now - PATIENCE).await? {
-        if request.state == RequestState::Succeeded && !done.contains(&request.id) {
+        if request.has_succeeded && !done.contains(&request.id) {
             ask_next(app, &request, now).await?;
             done.insert(request.id);
         }
@@ -40,6 +42,8 @@ async fn ask_all(app: &App, done: &mut HashSet<RequestId>, now: Timestamp) -> Re
 async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), LedgerError> {
     let Some(ask) = next(&request.ask, &format!("then {}", request.id)) else { return Ok(()) };
     let (place, cluster) = (ask.place.clone(), ask.target.cluster.clone());
+    // The reason for a failure can name objects of the next cluster.
+    let guard = Guard::all([Guard::request(request), Access::describe(&ask.target).into()]);
     let why = match app.gate.submit(ask, &Related::Nothing, now).await? {
         Submitted::Request { request, .. } => match request.decision {
             Decision::Refuse { reason, .. } => reason,
@@ -54,7 +58,7 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
         let card = Card {
             text: Some(why),
             link: Some(format!("/requests/{}", request.id)),
-            guard: crate::access::Guard::request(request),
+            guard,
             ..Card::titled(Tone::Bad, title)
         };
         app.ledger.say(&format!("then:{}", request.id), &place, None, &draw::json(&card)).await?;

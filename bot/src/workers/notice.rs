@@ -146,8 +146,7 @@ async fn is_awaited(app: &App, view: &RequestView) -> Result<bool, LedgerError> 
     }
     // Post nothing if requesters cancelled their own requests. Schedules do this with old
     // proposals.
-    let by = request.note.as_deref().and_then(|note| note.strip_prefix("cancelled by ")?.split(": ").next());
-    let Some(by) = by.and_then(|by| by.parse().ok()) else { return Ok(true) };
+    let Some(by) = request.cancelled_by() else { return Ok(true) };
     Ok(app.gate.who(&by).await?.is_none_or(|who| who.person != request.ask.person))
 }
 

@@ -129,7 +129,7 @@ async fn follow(app: &App, operation: &Operation, is_deleted: bool) -> Result<Va
 fn status(request: &Request, message: &str, url: &str) -> Value {
     let state = request.state;
     let (succeeded, at) = match state {
-        RequestState::Succeeded => ("True", request.updated_at),
+        RequestState::Succeeded if request.has_succeeded => ("True", request.updated_at),
         state if state.is_final() => ("False", request.updated_at),
         _ => ("Unknown", request.created_at),
     };

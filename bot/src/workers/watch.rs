@@ -79,7 +79,7 @@ async fn look_regularly(app: &App) {
     ticker.wait(every);
     while ticker.next().await {
         if let Err(error) = look(app, &mut watching, Timestamp::now()).await {
-            tracing::warn!(%error, "could not check the autoscalers that proposals changed; trying again");
+            tracing::warn!(%error, "could not monitor applied autoscaler proposals; trying again");
         }
     }
 }
@@ -94,7 +94,7 @@ pub async fn look(app: &App, watching: &mut Watching, now: Timestamp) -> Result<
     };
     let changes = app.ledger.requests(&filter).await?;
     watching.0.retain(|id, _| changes.iter().any(|request| request.id == *id));
-    for request in &changes {
+    for request in changes.iter().filter(|request| request.has_succeeded) {
         match look_at(app, watching, request, now).await {
             Ok(()) => {}
             Err(Unchecked::Plan(error)) => {

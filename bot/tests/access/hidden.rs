@@ -48,7 +48,7 @@ async fn a_cluster_in_which_a_person_may_read_nothing_looks_as_if_it_did_not_exi
         "/inspections/prod-eu".into(),
         format!("/charts/usage.svg?cluster=prod-eu&{of_workload}&range=6h"),
         format!("/charts/forecast.svg?cluster=prod-eu&{of_workload}&range=24h"),
-        "/policy?command=restart%20deploy/cart%20-n%20shop%20-c%20prod-eu".into(),
+        "/policy".into(),
     ];
     let answers = async |cluster: &str| {
         let mut answers = Vec::new();

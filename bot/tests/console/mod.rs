@@ -239,7 +239,10 @@ async fn a_typing_error_comes_with_a_button_for_the_right_command() {
 async fn policy_explains_its_decision_without_a_request() {
     let console = Console::new("console_explain").await;
     let ann = console.sign_in("ann").await;
-    let page = ann.get("/policy?command=whoami").await.text;
+    let linked = ann.get("/policy?command=whoami").await.text;
+    assert!(!linked.contains("Petrel answers this command itself"), "a link must not start planning");
+    let page =
+        ann.post("/policy", &[("csrf", &ann.csrf().await), ("command", "whoami")], "text/html").await.text;
     assert!(page.contains("Petrel answers this command itself") && page.contains("console:bob"), "{page}");
     let search = ann.get("/search?q=restart").await.text;
     assert!(search.contains("href=\"/commands/restart\""), "{search}");

@@ -8,7 +8,7 @@ use crate::language::{
     condition_text,
 };
 use crate::react::condition::answer;
-use crate::rules::Truth as Answered;
+use crate::rules::Truth;
 use actions::cluster::Cluster;
 use actions::glob;
 use actions::inspection::{Advice, CheckOutcome, Finding};
@@ -95,9 +95,9 @@ async fn look(
     let event = event(cluster, "", &advice, &StoredFinding::new(cluster, &finding, now), now);
     let found = answer(healer, condition, &event).await;
     let (severity, detail) = match found.outcome {
-        Answered::Yes => return None,
-        Answered::No => (FAILS, found.why),
-        Answered::Unknown => (UNKNOWN, format!("could not be checked: {}", found.why)),
+        Truth::Yes => return None,
+        Truth::No => (FAILS, found.why),
+        Truth::Unknown => (UNKNOWN, format!("could not be checked: {}", found.why)),
     };
     Some(Finding { advice: Cow::Owned(Advice { severity, ..advice }), detail: hide(&detail), ..finding })
 }

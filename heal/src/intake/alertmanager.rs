@@ -27,7 +27,7 @@ struct AlertmanagerMessage {
 }
 
 #[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", expecting = "an alert")]
 struct AlertmanagerAlert {
     status: String,
     labels: BTreeMap<String, String>,

@@ -2,7 +2,7 @@
 
 use super::{MOST_PROBLEMS, Span};
 use actions::position::line_and_column;
-use annotate_snippets::{AnnotationKind, Group, Level as Shown, Renderer, Snippet};
+use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,8 +64,8 @@ impl Problem {
     pub fn render(&self, file: &str, source: &str, colour: bool) -> String {
         let (file, source) = (&tame(file), &tame(source));
         let level = match self.level {
-            ProblemLevel::Error => Shown::ERROR,
-            ProblemLevel::Warning => Shown::WARNING,
+            ProblemLevel::Error => Level::ERROR,
+            ProblemLevel::Warning => Level::WARNING,
         };
         let renderer = if colour { Renderer::styled() } else { Renderer::plain() };
         let mut snippet = Snippet::source(source.as_str()).path(file.as_str()).annotation(
@@ -79,7 +79,7 @@ impl Problem {
         }
         let mut group = Group::with_title(level.primary_title(self.message.as_str())).element(snippet);
         if !self.help.is_empty() {
-            group = group.element(Shown::HELP.message(self.help.as_str()));
+            group = group.element(Level::HELP.message(self.help.as_str()));
         }
         renderer.render(&[group])
     }

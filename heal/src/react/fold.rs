@@ -88,7 +88,7 @@ fn apply_events(state: FoldState, events: &HashMap<i64, Event>, rooms: &Rooms, n
     let mut draft = FoldBatch::new(state.alerts, state.incidents);
     for event in state.events.iter().filter_map(|id| events.get(id)) {
         let (alert, change) = match draft.alerts.remove(&event.fingerprint) {
-            Some(alert) => alert.hear(event, now),
+            Some(alert) => alert.apply_event(event, now),
             None => Alert::first(event, now),
         };
         let firing = (event.state == State::Firing && change != Change::Stale).then(|| event.clone());

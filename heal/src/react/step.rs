@@ -129,7 +129,8 @@ async fn follow(
         _ => None,
     });
     let end = match request.state {
-        RequestState::Succeeded => StepEnd::Done,
+        RequestState::Succeeded if request.has_succeeded => StepEnd::Done,
+        RequestState::Succeeded => StepEnd::Failed,
         // A drill always ends with a rollback, so this is a success.
         RequestState::RolledBack if request.plan.fault().is_some() => StepEnd::Done,
         RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => StepEnd::Failed,

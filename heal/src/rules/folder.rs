@@ -38,6 +38,11 @@ pub enum RulesError {
 }
 
 impl RulesHandle {
+    /// Adds the built-in runbooks and those in `folder` to this process's catalogue of actions.
+    pub fn install_runbooks(folder: Option<PathBuf>) -> Result<(), RulesError> {
+        RulesHandle::new(folder).reload().map(drop)
+    }
+
     /// Creates a handle without rules. Call [`RulesHandle::reload`] to load them.
     pub fn new(folder: Option<PathBuf>) -> RulesHandle {
         let (current, refused) = (ArcSwap::default(), ArcSwapOption::empty());

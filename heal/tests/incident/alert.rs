@@ -11,7 +11,7 @@ fn heard(messages: &[(i64, Event)]) -> (Alert, Vec<Change>) {
     let (mut alert, change) = Alert::first(first, at(*now));
     let mut changes = vec![change];
     for (now, event) in rest {
-        let (next, change) = alert.hear(event, at(*now));
+        let (next, change) = alert.apply_event(event, at(*now));
         alert = next;
         changes.push(change);
     }
@@ -74,7 +74,7 @@ fn a_flapping_alert_stays_active_until_its_state_is_stable() {
     assert_eq!(change, None);
     let (alert, change) = alert.settle(at(last + minutes(15)));
     assert_eq!((change, alert.is_active()), (Some(Over), false));
-    let (_, change) = alert.hear(&firing("A", "x", minutes(60)), at(minutes(60)));
+    let (_, change) = alert.apply_event(&firing("A", "x", minutes(60)), at(minutes(60)));
     assert_eq!(change, Began);
 }
 
@@ -110,7 +110,7 @@ proptest! {
                     if settled == Some(Change::Over) {
                         is_active = false;
                     }
-                    alert.hear(&event, at(now))
+                    alert.apply_event(&event, at(now))
                 }
             };
             match change {

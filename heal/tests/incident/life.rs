@@ -7,7 +7,7 @@ use proptest::{collection::vec, prelude::*};
 /// Returns the incident after one of its alerts has ended.
 fn over(incident: Incident, alert: &Alert, ended: i64) -> Incident {
     let event = resolved(&alert.name, "checkout", 0, ended);
-    let (alert, change) = alert.clone().hear(&event, at(ended));
+    let (alert, change) = alert.clone().apply_event(&event, at(ended));
     assert_eq!(change, Change::Over);
     let (_, incident) =
         assign_to_incident(alert, change, Some(incident), Group::of(&event), incident_id(99), at(ended));
@@ -187,7 +187,7 @@ proptest! {
                     };
                     let (alert, change) = match alerts.remove(&n) {
                         None => Alert::first(&event, at(second)),
-                        Some(alert) => alert.hear(&event, at(second)),
+                        Some(alert) => alert.apply_event(&event, at(second)),
                     };
                     let (alert, changed) =
                         assign_to_incident(alert, change, Some(incident.clone()), Group::of(&event), incident_id(99), at(second));

@@ -63,6 +63,6 @@ fn a_node_that_is_down_hides_its_pods_and_nothing_else() {
     assert!(!hides(&down, &elsewhere));
     let mut up = crate::rules::alert("KubeNodeNotReady", &[("node", "worker-7")]);
     (up.state, up.ended) = (State::Resolved, Some(at(60)));
-    let (up, _) = down.hear(&up, at(60));
+    let (up, _) = down.apply_event(&up, at(60));
     assert!(!hides(&up, &pod), "the node is up again");
 }

@@ -68,7 +68,7 @@ fn a_malformed_alert_does_not_affect_the_others() {
         told,
         [
             (0, "missing label `alertname`"),
-            (2, "invalid type: integer `3`, expected struct Alert"),
+            (2, "invalid type: integer `3`, expected an alert"),
             (3, "status `maybe` is neither `firing` nor `resolved`"),
         ]
     );

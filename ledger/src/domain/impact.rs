@@ -65,7 +65,7 @@ impl Blast {
         u32::try_from(percent).unwrap_or(u32::MAX)
     }
 
-    /// Describes the impact: `3 of 3 pods (100 %)`, `adds 498 pods to 2` or `removes 1 of 3 pods
+    /// Describes the impact: `3 of 3 pods (100 %)`, `adds 4 pods (2 → 6)` or `removes 1 of 3 pods
     /// (33 %)`. If no pods are affected, returns the number of objects, such as `100 Nodes`.
     pub fn words(&self) -> String {
         let count = |pods: u32| if pods == 1 { "1 pod".to_string() } else { format!("{pods} pods") };
@@ -75,7 +75,9 @@ impl Blast {
                 objects.map_or_else(|| "no pods".to_string(), |(_, count)| count.clone())
             }
             (pods, 0, PodChange::Added) => format!("adds {}", count(pods)),
-            (pods, of, PodChange::Added) => format!("adds {} to {of}", count(pods)),
+            (pods, of, PodChange::Added) => {
+                format!("adds {} ({of} → {})", count(pods), u64::from(of) + u64::from(pods))
+            }
             (pods, 0, _) => count(pods),
             (pods, of, change) => {
                 let removes = if change == PodChange::Removed { "removes " } else { "" };
@@ -106,12 +108,12 @@ mod tests {
     fn the_impact_says_whether_pods_come_or_go() {
         let blast = |pods, of, change| Blast { pods, of, change, ..Blast::default() };
         for (blast, words, percent) in [
-            (blast(498, 2, PodChange::Added), "adds 498 pods to 2", 24_900),
+            (blast(498, 2, PodChange::Added), "adds 498 pods (2 → 500)", 24_900),
             (blast(1, 0, PodChange::Added), "adds 1 pod", 0),
             (blast(1, 3, PodChange::Removed), "removes 1 of 3 pods (33 %)", 33),
             (blast(3, 3, PodChange::Replaced), "3 of 3 pods (100 %)", 100),
             (blast(0, 3, PodChange::Replaced), "no pods", 0),
-            (blast(u32::MAX, 1, PodChange::Added), "adds 4294967295 pods to 1", u32::MAX),
+            (blast(u32::MAX, 1, PodChange::Added), "adds 4294967295 pods (1 → 4294967296)", u32::MAX),
         ] {
             assert_eq!((blast.words().as_str(), blast.percent()), (words, percent));
         }

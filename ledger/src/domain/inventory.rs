@@ -140,15 +140,33 @@ impl SeenConfiguration {
     }
 }
 
+/// What one of the [`differences`] is about, in the order in which people see them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ChangedField {
+    Image,
+    Replicas,
+    Other,
+    Annotation,
+}
+
+impl ChangedField {
+    /// Looks only at the name of the field, because values can contain any word.
+    pub fn of(difference: &str) -> ChangedField {
+        let field = difference.split(": ").next().unwrap_or_default();
+        match field.split_once(" of ").unwrap_or((field, field)) {
+            (_, "annotations") => ChangedField::Annotation,
+            ("image", _) => ChangedField::Image,
+            ("replicas", "replicas") => ChangedField::Replicas,
+            _ => ChangedField::Other,
+        }
+    }
+}
+
 /// Describes the differences between two configurations. New images come first, annotations last.
 pub fn differences(before: &Value, after: &Value) -> Vec<String> {
     let mut found = Vec::new();
     compare(&mut Vec::new(), before, after, &mut found);
-    found.sort_by_key(|change| match change {
-        change if change.starts_with("image") => 0,
-        change if change.contains("annotations") => 2,
-        _ => 1,
-    });
+    found.sort_by_key(|change| ChangedField::of(change));
     if found.len() > MOST_DIFFERENCES {
         let more = found.len() - MOST_DIFFERENCES;
         found.truncate(MOST_DIFFERENCES);
@@ -250,6 +268,17 @@ mod tests {
         let env = json!([{"name": "LOG_LEVEL", "value": level}]);
         let containers = json!([{"name": "app", "image": image, "env": env}]);
         json!({"spec": {"replicas": replicas, "template": {"spec": {"containers": containers}}}})
+    }
+
+    #[test]
+    fn the_field_of_a_difference_does_not_depend_on_its_values() {
+        let mut before = deployment("annotations:1", 2, "info");
+        before["metadata"]["annotations"]["image"] = "old".into();
+        let mut after = deployment("annotations:2", 3, "annotations");
+        after["metadata"]["annotations"]["image"] = "new".into();
+        let fields: Vec<_> = differences(&before, &after).iter().map(|one| ChangedField::of(one)).collect();
+        use ChangedField::*;
+        assert_eq!(fields, [Image, Replicas, Other, Annotation]);
     }
 
     #[test]

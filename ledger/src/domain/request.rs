@@ -141,6 +141,9 @@ pub struct Request {
     pub expires_at: Option<Timestamp>,
     /// Who cancelled the running request. The runner stops at the next safe point.
     pub cancel: Option<Actor>,
+    /// Whether a runner has signed the success. Others can write `state` to the database (G10), so
+    /// code that acts on a success must check this instead.
+    pub has_succeeded: bool,
     /// When the person asked. Plans use the same time.
     pub created_at: Timestamp,
     pub updated_at: Timestamp,
@@ -150,11 +153,7 @@ pub struct Request {
 /// for the planned start does not count.
 pub const APPROVAL_LASTS_S: i64 = 15 * 60;
 
-// Stored notes contain these two texts, and the state machine looks for them. Do not change them.
-/// Separates the approval from the reason for waiting in a note.
-const WAITING: &str = ". Waiting until ";
-/// The beginning of the reason for waiting if the request has a planned start.
-const PLANNED: &str = "the planned start, ";
+const CANCELLED_BY: &str = "cancelled by ";
 
 /// How a run ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -197,6 +196,7 @@ impl Request {
             note: None,
             expires_at: None,
             cancel: None,
+            has_succeeded: false,
             created_at: now,
             updated_at: now,
         };
@@ -250,7 +250,7 @@ impl Request {
     /// next safe point.
     pub fn cancel(self, by: &Actor, why: Option<&str>, now: Timestamp) -> Result<Request, Refusal> {
         self.in_time(now)?;
-        let note = Some(with_reason(format!("cancelled by {by}"), why));
+        let note = Some(with_reason(format!("{CANCELLED_BY}{by}"), why));
         match (self.state, &self.cancel) {
             (RequestState::Awaiting | RequestState::Approved, _) => {
                 Ok(self.to(RequestState::Cancelled, note, now))
@@ -262,19 +262,21 @@ impl Request {
         }
     }
 
-    /// Expires a request that has waited too long for approval or for a worker.
-    pub fn expire(self, now: Timestamp) -> Result<Request, Refusal> {
+    /// Returns who has cancelled the request.
+    pub fn cancelled_by(&self) -> Option<Actor> {
+        self.note.as_deref()?.strip_prefix(CANCELLED_BY)?.split(": ").next()?.parse().ok()
+    }
+
+    /// Expires a request that has waited too long for approval or for a worker. `wait` is the
+    /// reason why its run could not start, if there is one.
+    pub fn expire(self, wait: Option<&Wait>, now: Timestamp) -> Result<Request, Refusal> {
         let note = match (self.state, self.in_time(now)) {
             (RequestState::Awaiting, Err(_)) => "nobody approved it in time".to_string(),
-            (RequestState::Approved, Err(_)) => {
-                let waits = self.note.as_deref().and_then(|note| note.split_once(WAITING));
-                match waits {
-                    // The request was still waiting for something else, such as the end of a
-                    // freeze.
-                    Some((_, until)) if !until.starts_with(PLANNED) => format!("it expired before {until}"),
-                    _ => "no worker started it in time".to_string(),
-                }
-            }
+            (RequestState::Approved, Err(_)) => match wait.filter(|wait| wait.at.is_none_or(|end| end > now))
+            {
+                Some(wait) => format!("it expired before {}", wait.until),
+                None => "no worker started it in time".to_string(),
+            },
             (_, Err(refusal)) => return Err(refusal),
             (RequestState::Awaiting | RequestState::Approved, Ok(())) => {
                 return Err(Refusal::Policy { reason: "The request has not expired yet.".into() });
@@ -291,7 +293,7 @@ impl Request {
         if !matches!(self.state, RequestState::Approved | RequestState::Running) || self.cancel.is_some() {
             return Err(self.too_late(now));
         }
-        let note = format!("{}{WAITING}{}", self.approval(), wait.until);
+        let note = self.note.clone();
         let expires_at = match (self.ask.not_before, wait.at, self.expires_at) {
             // Waiting does not extend the expiry of a request with a planned start, because nobody
             // expects the change hours later.
@@ -299,7 +301,7 @@ impl Request {
             (None, None, Some(at)) => at,
             (None, at, _) => approval_ends(at.unwrap_or(now)),
         };
-        Ok(Request { expires_at: Some(expires_at), ..self.to(RequestState::Approved, Some(note), now) })
+        Ok(Request { expires_at: Some(expires_at), ..self.to(RequestState::Approved, note, now) })
     }
 
     /// Ends the wait, so that a worker can take the request.
@@ -308,27 +310,21 @@ impl Request {
         if self.state != RequestState::Approved {
             return Err(self.too_late(now));
         }
-        let (note, soon) = (self.approval().to_string(), approval_ends(now));
+        let (note, soon) = (self.note.clone(), approval_ends(now));
         let expires_at = self.expires_at.map_or(soon, |at| at.min(soon));
-        Ok(Request { expires_at: Some(expires_at), ..self.to(RequestState::Approved, Some(note), now) })
+        Ok(Request { expires_at: Some(expires_at), ..self.to(RequestState::Approved, note, now) })
     }
 
     /// Returns the wait for the planned start, or `None` if that time has come.
     pub fn planned_wait(&self, now: Timestamp) -> Option<Wait> {
         let at = self.ask.not_before.filter(|at| *at > now)?;
-        let until = format!("{PLANNED}{}", at.strftime("%a %Y-%m-%d %H:%M UTC"));
+        let until = format!("the planned start, {}", at.strftime("%a %Y-%m-%d %H:%M UTC"));
         Some(Wait { until, at: Some(at) })
     }
 
     /// Returns when an approval given at `now` expires.
     fn approved_until(&self, now: Timestamp) -> Timestamp {
         approval_ends(self.ask.not_before.unwrap_or(now))
-    }
-
-    /// Returns the part of the note that names the approvers.
-    fn approval(&self) -> &str {
-        let note = self.note.as_deref().unwrap_or("approved");
-        note.split_once(WAITING).map_or(note, |(approval, _)| approval)
     }
 
     /// Marks the request as running. Refuses requests that are not approved or have expired (G2).
@@ -397,7 +393,7 @@ impl Request {
             }
             _ => return Err(self.too_late(now)),
         };
-        Ok(self.to(state, Some(note), now))
+        Ok(Request { has_succeeded: state == RequestState::Succeeded, ..self.to(state, Some(note), now) })
     }
 
     /// Applies the policy's decision on the current plan.
@@ -418,10 +414,6 @@ impl Request {
     }
 
     fn approved(self, note: String, now: Timestamp) -> Request {
-        let note = match self.planned_wait(now) {
-            Some(wait) => format!("{note}{WAITING}{}", wait.until),
-            None => note,
-        };
         let expires_at = Some(self.approved_until(now));
         Request { expires_at, ..self.to(RequestState::Approved, Some(note), now) }
     }

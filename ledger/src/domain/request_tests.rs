@@ -122,8 +122,8 @@ fn a_refusal_says_what_was_decided_by_whom_and_when() {
 fn a_vote_at_the_expiry_time_is_too_late() {
     assert!(approved().start(at(APPROVAL_LASTS_S - 1)).is_ok());
     assert!(approved().start(at(APPROVAL_LASTS_S)).is_err());
-    assert!(awaiting().expire(at(599)).is_err());
-    assert_eq!(awaiting().expire(at(600)).unwrap().state, RequestState::Expired);
+    assert!(awaiting().expire(None, at(599)).is_err());
+    assert_eq!(awaiting().expire(None, at(600)).unwrap().state, RequestState::Expired);
     assert!(awaiting().vote(&[], &Vote { at: at(600), ..vote("bob") }).is_err());
 }
 
@@ -134,17 +134,17 @@ fn an_approval_for_a_planned_start_expires_soon_after_it_whatever_delays_the_run
         Request::new(RequestId::new(), ask, shown(&plan()), decision, "p".into(), NOW)
     };
     let request = planned(allow());
-    let note = "allowed by rule dev. Waiting until the planned start, Fri 2027-01-15 09:23 UTC";
-    assert_eq!(request.note.as_deref(), Some(note));
+    assert_eq!(request.planned_wait(NOW).unwrap().until, "the planned start, Fri 2027-01-15 09:23 UTC");
     let ends = at(5_000 + APPROVAL_LASTS_S);
     assert_eq!(request.expires_at, Some(ends));
     let frozen = Wait { until: "the freeze ends".into(), at: Some(at(90_000)) };
     let request = request.wait(&frozen, at(5_000)).unwrap();
     assert_eq!(request.expires_at, Some(ends));
     assert_eq!(request.clone().resume(at(5_500)).unwrap().expires_at, Some(ends));
-    let note = |request: Request| request.expire(ends).unwrap().note.unwrap();
-    assert_eq!(note(request), "it expired before the freeze ends");
-    assert_eq!(note(planned(allow())), "no worker started it in time");
+    let start = request.planned_wait(NOW);
+    let note = |request: Request, wait| request.expire(wait, ends).unwrap().note.unwrap();
+    assert_eq!(note(request.clone(), Some(&frozen)), "it expired before the freeze ends");
+    assert_eq!(note(request.clone(), start.as_ref()), "no worker started it in time");
 
     let long = Decision::Needs { rule: "prod".into(), quorum: Quorum { within_s: 90_000, ..quorum(1) } };
     assert_eq!(planned(long).expires_at, Some(ends), "a later vote would have no effect");
@@ -238,7 +238,7 @@ proptest! {
                     result
                 }
                 Try::Cancel => request.cancel(&bob(), None, now),
-                Try::Expire => request.expire(now),
+                Try::Expire => request.expire(None, now),
                 Try::Start => request.start(now),
                 Try::Wait => request.wait(&Wait { until: "later".into(), at: Some(now) }, now),
                 Try::Resume => request.resume(now),

@@ -133,7 +133,7 @@ impl Ledger {
 
     /// Whether a message belongs to another card. Petrel asks this when it searches for a message
     /// whose creation was not confirmed.
-    pub async fn is_anothers(&self, delivery: &Delivery, message: &str) -> Result<bool> {
+    pub async fn belongs_to_other_card(&self, delivery: &Delivery, message: &str) -> Result<bool> {
         let query = sqlx::query_scalar!(
             r#"select exists (select from delivery where place = $1 and message = $2 and card <> $3) as "exists!""#,
             delivery.place.0,

@@ -25,7 +25,7 @@ impl Ledger {
     pub(crate) fn wake(&self, wake: Wake) {
         // Sending fails only while the process shuts down.
         let _ = self.waker.payloads.send(format!("{} {}", self.waker.name, wake.payload()));
-        self.waker.hear(wake);
+        self.waker.apply_event(wake);
     }
 
     /// Subscribes to wake-ups of this process. With [`Ledger::listen`], wake-ups of other processes
@@ -46,17 +46,17 @@ impl Ledger {
                     Ok(Some(note)) => {
                         let others = note.payload().split_once(' ').filter(|(name, _)| **name != *waker.name);
                         if let Some(wake) = others.and_then(|(_, payload)| Wake::parse(payload)) {
-                            waker.hear(wake);
+                            waker.apply_event(wake);
                         }
                     }
                     // The connection is back after an interruption. Workers must check for work
                     // that they missed.
-                    Ok(None) => waker.hear(Wake::Lost),
+                    Ok(None) => waker.apply_event(Wake::Lost),
                     Err(sqlx::Error::PoolClosed) => break,
                     Err(error) => {
                         tracing::warn!(%error, "not listening for changes; trying again");
                         tokio::time::sleep(RETRY).await;
-                        waker.hear(Wake::Lost);
+                        waker.apply_event(Wake::Lost);
                     }
                 }
             }

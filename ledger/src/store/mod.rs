@@ -1,19 +1,4 @@
 //! Access to the database. Every write is one short transaction.
-//!
-//! | files | |
-//! |---|---|
-//! | `request`, `view`, `limit`, `pull_request` | requests and votes |
-//! | `queue`, `run`, `pause`, `waiting`, `whole_plan` | runs: claims, steps, waits and plans |
-//! | `current`, `change`, `request_row`, `rows` | what changes of requests have in common |
-//! | `inbox`, `outbox`, `delivery`, `delivered`, `room`, `notice`, `picture` | chats |
-//! | `people`, `session`, `passkey`, `stranger`, `gateway` | identities and sign-ins |
-//! | `event`, `incident`, `call`, `drill`, `log_memory`, `log_messages`, `inspection`, `investigation`, `objective` | healing |
-//! | `audit`, `audit_position`, `seal`, `chain`, `checkpoint`, `verify`, `copy` | the audit log |
-//! | `inventory`, `drift`, `cluster_event` | the objects of the clusters, their unapproved changes, and their events |
-//! | `chart` | uploaded Helm charts |
-//! | `signed`, `encrypted` | protection against others who write to the database |
-//! | `listen`, `notify`, `lease` | workers |
-//! | `schema`, `prune`, `gauge`, `error`, `time` | everything else |
 
 mod audit;
 mod audit_position;

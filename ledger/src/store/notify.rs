@@ -112,7 +112,7 @@ impl Waker {
     }
 
     /// Wakes workers of this process. After a change of a request, its card is due too.
-    pub(super) fn hear(&self, wake: Wake) {
+    pub(super) fn apply_event(&self, wake: Wake) {
         if let Wake::Asked(_) | Wake::Request(_) = wake {
             let _ = self.heard.send(Wake::Card);
         }

@@ -64,6 +64,14 @@ impl Ledger {
         Ok(signed.map(passkey).collect())
     }
 
+    /// Counts the passkeys of a person, also those without a valid signature. Otherwise an attacker
+    /// could damage all of them, and then add a "first" one.
+    pub async fn stored_passkeys(&self, person: &Person) -> Result<usize> {
+        let query =
+            sqlx::query_scalar!(r#"select count(*) as "count!" from passkey where person = $1"#, person.0);
+        Ok(query.fetch_one(&self.pool).await.map_err(sql("count passkeys"))? as usize)
+    }
+
     fn is_signed_passkey(&self, row: &PasskeyRow) -> bool {
         self.is_signed("passkey", format_args!("of {}", row.person), &row.signed(), &row.signature)
     }

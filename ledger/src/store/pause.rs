@@ -381,9 +381,7 @@ impl Ledger {
 
 fn not_asked() -> Refusal {
     Refusal::Policy {
-        reason: "This request is not waiting for that answer. Its card shows the current state. \
-                 To undo a finished change, use `rollback` or `restore`."
-            .into(),
+        reason: "This request is not waiting for that answer. Its card shows the current state.".into(),
     }
 }
 

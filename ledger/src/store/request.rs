@@ -10,7 +10,7 @@ use crate::store::error::corrupt;
 use crate::store::time::utc;
 use crate::{
     Actor, Ask, CardId, ConcurrencyLimit, Decision, IncidentId, Ledger, LimitReached, Place, Plan, Refusal,
-    Request, RequestId, RequestState, Result, Verdict, Vote, Wake, sql,
+    Request, RequestId, RequestState, Result, Verdict, Vote, Wait, Wake, sql,
 };
 use jiff::Timestamp;
 use serde_json::json;
@@ -198,8 +198,9 @@ impl Ledger {
         let wrong = sql("expire requests");
         let mut tx = self.pool.begin().await.map_err(wrong)?;
         let query = sqlx::query!(
-            r#"/* request.expire */ select id, row_to_json(r)::text as "request!" from request r
-               where expires_at <= $1 order by expires_at limit $2 for no key update skip locked"#,
+            r#"/* request.expire */ select id, row_to_json(r)::text as "request!",
+                 (select row_to_json(u)::text from run u where u.request = r.id and u.ended_at is null limit 1) as run
+               from request r where expires_at <= $1 order by expires_at limit $2 for no key update skip locked"#,
             utc(now),
             i64::from(limit)
         );
@@ -209,7 +210,10 @@ impl Ledger {
         }
         let mut expired = Vec::new();
         for row in rows {
-            let expired_request = self.request(&row.request).and_then(|request| request.expire(now).ok());
+            let run = row.run.and_then(|run| self.run(&run));
+            let wait = run.and_then(|run| Some(Wait { until: run.waits_for?, at: run.waits_until }));
+            let expired_request =
+                self.request(&row.request).and_then(|request| request.expire(wait.as_ref(), now).ok());
             let Some(request) = expired_request else {
                 if !self.is_newer(&row.request) {
                     end_forged(&mut tx, RequestId(row.id), FORGED, now).await?;

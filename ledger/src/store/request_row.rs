@@ -52,6 +52,7 @@ pub(super) struct RequestRow {
     pub ask_signature: String,
     pub plan_signature: String,
     pub cancel_signature: Option<String>,
+    pub success_signature: Option<String>,
 }
 
 impl RequestRow {
@@ -92,6 +93,7 @@ impl RequestRow {
             ask_signature: String::new(),
             plan_signature: String::new(),
             cancel_signature: None,
+            success_signature: None,
         };
         row.sign(keys);
         Ok(row)
@@ -107,7 +109,7 @@ impl RequestRow {
         serde_json::to_string(self).map_err(|error| corrupt("write a request", error))
     }
 
-    /// Converts the row to a request. Leaves out who cancelled it, because that needs a signature.
+    /// Converts the row to a request. Leaves out cancellation and success, which need signatures.
     fn request(self) -> Result<Request> {
         let unreadable = |error: &dyn std::fmt::Display| corrupt("read a request", error);
         let ask = Ask {
@@ -145,6 +147,7 @@ impl RequestRow {
             note: self.note,
             expires_at: self.expires_at,
             cancel: None,
+            has_succeeded: false,
             created_at: self.created_at,
             updated_at: self.updated_at,
         })
@@ -172,10 +175,14 @@ impl Ledger {
         }
         let id = RequestId(row.id);
         let cancel = self.cancelled_by(id, row.cancel.as_deref(), row.cancel_signature.as_deref());
+        let has_succeeded = row
+            .success_signature
+            .as_ref()
+            .is_some_and(|signature| self.is_signed("success", id, &id, signature));
         let request = row.request().inspect_err(|error| {
             tracing::warn!(%error, request.id = %id, "skipped a request from a newer version of Petrel");
         });
-        Some(Request { cancel, ..request.ok()? })
+        Some(Request { cancel, has_succeeded, ..request.ok()? })
     }
 
     fn has_signed(&self, row: &RequestRow) -> bool {

@@ -313,6 +313,15 @@ impl Ledger {
             utc(now)
         );
         let target_is_awaited = query.fetch_one(&mut *tx).await.map_err(wrong)?;
+        if request.has_succeeded {
+            let signature = self.keys.sign("success", &request.id);
+            let query = sqlx::query!(
+                "update request set success_signature = $2 where id = $1",
+                request.id.0,
+                signature
+            );
+            query.execute(&mut *tx).await.map_err(wrong)?;
+        }
         write_state(&mut tx, &request).await?;
         let body =
             json!({"run": run.id, "attempt": run.attempt, "state": request.state, "note": request.note});

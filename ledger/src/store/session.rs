@@ -115,24 +115,29 @@ impl Ledger {
         })
     }
 
-    /// Ends a session on all replicas. Also ends the other stored sessions of this identity.
-    /// `expires` is the expiry time of the session.
-    pub async fn end_session(&self, id: &str, actor: &Actor, expires: Timestamp) -> Result<()> {
+    /// Ends a session on all replicas, and the other sessions of these identities. `expires` is the
+    /// time when a session would expire if it began now.
+    pub async fn end_session(&self, id: &str, actors: &[Actor], expires: Timestamp) -> Result<()> {
+        let actors: Vec<String> = actors.iter().map(Actor::to_string).collect();
         let query = sqlx::query!(
-            "/* session.end */ insert into ended_session (id, expires_at)
-             select $1, $2 union select id, expires_at from session where actor = $3 on conflict do nothing",
+            "/* session.end */ insert into ended_session (id, expires_at, actors)
+             select $1, $2, $3::text[]
+             union all select id, expires_at, '{}' from session where actor = any($3) and id <> $1
+             on conflict do nothing",
             id,
             utc(expires),
-            actor.as_str()
+            &actors[..]
         );
         query.execute(&self.pool).await.map(drop).map_err(sql("end a session"))
     }
 
-    /// Whether the person has signed out of this session.
-    pub async fn is_ended(&self, id: &str) -> Result<bool> {
+    /// Whether the person has signed out since this session began. `expires` is its expiry time.
+    pub async fn is_ended(&self, id: &str, actor: &Actor, expires: Timestamp) -> Result<bool> {
         let query = sqlx::query_scalar!(
-            r#"select exists (select from ended_session where id = $1) as "exists!""#,
-            id
+            r#"select exists (select from ended_session where id = $1 or $2 = any(actors) and expires_at > $3) as "exists!""#,
+            id,
+            actor.as_str(),
+            utc(expires)
         );
         query.fetch_one(&self.pool).await.map_err(sql("look up a session"))
     }

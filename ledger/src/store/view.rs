@@ -50,6 +50,16 @@ pub struct RequestView {
 }
 
 impl RequestView {
+    /// Returns the request's note, with the reason why an approved request does not start yet.
+    pub fn note(&self) -> Option<String> {
+        let note = self.request.note.as_ref()?;
+        let until = self.run.as_ref().and_then(|run| run.waits_for.as_ref());
+        Some(match until.filter(|_| self.request.state == RequestState::Approved) {
+            Some(until) => format!("{note}. Waiting until {until}"),
+            None => note.clone(),
+        })
+    }
+
     /// Returns the current question of the run. After somebody has stopped the run, only its undo
     /// steps can have questions.
     pub fn asks(&self) -> Option<&RunQuestion> {

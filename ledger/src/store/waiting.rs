@@ -4,12 +4,13 @@
 use super::change::{record, write_state};
 use super::current::{Locked, lock_request, lock_run_and_request};
 use super::limit;
+use super::request::{FORGED, end_forged};
 use super::signed::SignedApproval;
 use crate::store::error::corrupt;
-use crate::store::time::utc;
+use crate::store::time::{timestamp, utc};
 use crate::{
     Actor, ConcurrencyLimit, Fence, Ledger, LedgerError, LimitReached, Request, RequestId, Result, Run,
-    RunId, Wait, sql,
+    RunId, Wait, Wake, sql,
 };
 use futures::TryStreamExt;
 use jiff::Timestamp;
@@ -60,13 +61,28 @@ impl Ledger {
         let wrong = sql("release waiting runs");
         let mut tx = self.pool.begin().await.map_err(wrong)?;
         let Some(request) = lock_request(&mut tx, self, id).await? else { return Ok(None) };
-        let query = sqlx::query_scalar!(
-            "select id from run where request = $1 and ended_at is null and waits_for is not null and started_at is null",
+        let query = sqlx::query!(
+            "select id, start_by, approval from run
+             where request = $1 and ended_at is null and waits_for is not null and started_at is null",
             id.0
         );
         let run = query.fetch_optional(&mut *tx).await.map_err(wrong)?;
         // Another replica released the run, or somebody cancelled the request.
-        let Some(run) = run else { return Ok(None) };
+        let Some(row) = run else { return Ok(None) };
+        // This function signs a new approval, so the old one must be real (G10).
+        let (run, start_by) = (row.id, row.start_by.map_or(Timestamp::MIN, timestamp));
+        let approval = SignedApproval::new(&request, RunId(run), start_by);
+        if !self.is_signed("approval", format_args!("of request {id}"), &approval, &row.approval)
+            || request.expires_at != Some(start_by)
+        {
+            // Another replica may have a newer key file.
+            if self.keys.has_key_of(&row.approval) {
+                end_forged(&mut tx, id, FORGED, now).await?;
+                tx.commit().await.map_err(wrong)?;
+                self.wake(Wake::Request(id));
+            }
+            return Ok(None);
+        }
         let (next, wait, kind) = match start {
             Start::After(wait) => (request.wait(wait, now), Some(wait), "run.postponed"),
             Start::Below(limits) => match limit::reached(&mut tx, limits, &request).await? {
@@ -86,8 +102,7 @@ impl Ledger {
             self.sign_approval(&request, RunId(run))
         );
         query.execute(&mut *tx).await.map_err(wrong)?;
-        let body =
-            json!({"revision": request.revision, "note": request.note, "expires_at": request.expires_at});
+        let body = json!({"revision": request.revision, "waits_for": wait.map(|wait| &wait.until), "expires_at": request.expires_at});
         record(&mut tx, id, kind, "petrel", body, now).await?;
         tx.commit().await.map_err(wrong)?;
         self.wake_for(&request);
@@ -105,6 +120,8 @@ impl Ledger {
         if request.cancel.is_some() {
             return Ok(request.cancel);
         }
+        // A running request has no expiry, unless somebody has forged one.
+        let request = Request { expires_at: None, ..request };
         let request = request.wait(wait, now).map_err(|refusal| corrupt("postpone a run", refusal))?;
         write_state(&mut tx, &request).await?;
         let query = sqlx::query!(
@@ -119,7 +136,7 @@ impl Ledger {
             self.sign_approval(&request, run.id)
         );
         query.execute(&mut *tx).await.map_err(wrong)?;
-        let body = json!({"run": run.id, "note": request.note, "expires_at": request.expires_at});
+        let body = json!({"run": run.id, "waits_for": wait.until, "expires_at": request.expires_at});
         record(&mut tx, request.id, "run.postponed", &runner, body, now).await?;
         tx.commit().await.map_err(wrong)?;
         self.wake_for(&request);

@@ -2,7 +2,7 @@
 
 use super::{
     find::{DiscoveredLog, containers, files},
-    options::{AgentOptions, RuleOrigin as From},
+    options::{AgentOptions, RuleOrigin},
     pipe::{JOURNAL, Pipe},
     positions::{Position, Positions},
     shared::{Pods, Shared},
@@ -178,8 +178,8 @@ impl Reader {
     /// Loads new rules. If they do not compile, the old rules stay active.
     fn load_rules(&mut self) {
         let new = match &mut self.options.rules {
-            From::Own(load) => load(),
-            From::Petrel => {
+            RuleOrigin::Own(load) => load(),
+            RuleOrigin::Petrel => {
                 let new = self.shared.rules.lock().unwrap_or_else(PoisonError::into_inner).take();
                 new.inspect(|new| keep(&self.options.state, new)).or_else(|| match self.has_rules {
                     true => None,
@@ -363,21 +363,21 @@ impl Reader {
             self.report.patterns.clear();
         }
         while !self.report.findings.is_empty() || !self.report.patterns.is_empty() {
-            let findings = self.report.findings.split_off(self.report.findings.len().min(FINDINGS));
+            let later_findings = self.report.findings.split_off(self.report.findings.len().min(FINDINGS));
             // Send findings first.
             // Petrel reports an error message as new only if it does not know its pattern.
-            let logs = if findings.is_empty() { LOGS } else { 0 };
-            let patterns = self.report.patterns.split_off(self.report.patterns.len().min(logs));
+            let logs = if later_findings.is_empty() { LOGS } else { 0 };
+            let later_patterns = self.report.patterns.split_off(self.report.patterns.len().min(logs));
             let stored = self.spool.put(&self.report);
             if !matches!(stored, Ok(true)) {
                 if let Err(error) = stored {
                     tracing::error!(%error, "cannot store findings; the agent stops reading logs until it can");
                 }
-                self.report.findings.extend(findings);
-                self.report.patterns.extend(patterns);
+                self.report.findings.extend(later_findings);
+                self.report.patterns.extend(later_patterns);
                 return false;
             }
-            self.report = Report { findings, patterns };
+            self.report = Report { findings: later_findings, patterns: later_patterns };
             self.shared.reported.notify_one();
         }
         let tails = self.tails.iter_mut();

@@ -104,6 +104,15 @@ fn merge<'a>(target: &mut Value, config: &'a Value, way: &mut Vec<&'a str>, cust
                     None => result.push(entry.clone()),
                 }
             }
+            // The applied entries get the applied order. Entries of others keep their places.
+            let rank = |is: &Value| entries.iter().position(|entry| key_of(entry, keys) == key_of(is, keys));
+            let mut applied: Vec<Value> = result.iter().filter(|is| rank(is).is_some()).cloned().collect();
+            applied.sort_by_key(rank);
+            result
+                .iter_mut()
+                .filter(|is| rank(is).is_some())
+                .zip(applied)
+                .for_each(|(is, entry)| *is = entry);
             *target = Value::Array(result);
         }
         (Value::Array(entries), Shape::Set) => {

@@ -49,7 +49,7 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     let (label, at) = match request.state {
         RequestState::Awaiting => ("Expires", request.expires_at),
         RequestState::Running if view.asks().is_some() => ("Decide by", waits_until),
-        RequestState::Running => ("Waits at most until", waits_until),
+        RequestState::Running => ("Times out", waits_until),
         RequestState::Verifying => ("Checked until", run.and_then(|run| run.verify_until)),
         _ => ("", None),
     };

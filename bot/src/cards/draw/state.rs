@@ -73,8 +73,10 @@ pub(super) fn status(view: &RequestView, past_time: bool) -> String {
 
 pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
     let request = &view.request;
-    let note =
-        note(request).map(|note| format!("{}. ", upper(note.trim_end_matches('.')))).unwrap_or_default();
+    let note = view
+        .note()
+        .map(|note| format!("{}. ", upper(without_console(&note).trim_end_matches('.'))))
+        .unwrap_or_default();
     let progress = || view.run.as_ref().and_then(|run| run.progress.clone());
     if past_time {
         let why = match request.state {
@@ -192,6 +194,10 @@ pub fn approved_by(view: &RequestView) -> Option<String> {
 
 /// Returns the note of a request, such as `denied by bob: not during the sale`.
 pub(super) fn note(request: &Request) -> Option<String> {
-    // Omit the prefix `console:` before names, as in `cancelled by console:bob`.
-    request.note.as_ref().map(|note| note.replace(" by console:", " by "))
+    request.note.as_deref().map(without_console)
+}
+
+/// Omits the prefix `console:` before names, as in `cancelled by console:bob`.
+fn without_console(note: &str) -> String {
+    note.replace(" by console:", " by ")
 }

@@ -43,7 +43,11 @@ pub(super) fn steps(view: &RequestView) -> Vec<StepLine> {
     };
     // Runbook plans have no final check, because their steps contain the checks.
     if !request.plan.verify.conditions.is_empty() {
-        let text = format!("check: {}", checks(&request.plan));
+        // After a success, the time limit would read like the duration of the check.
+        let text = match verify {
+            "done" => format!("check: {}", words::conditions(&plan.verify.conditions, &plan.target)),
+            _ => format!("check: {}", checks(plan)),
+        };
         lines.push(StepLine { state: verify.into(), text });
     }
     if run.undo_because.is_some() {

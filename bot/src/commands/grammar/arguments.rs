@@ -37,13 +37,15 @@ pub fn for_changes(command: clap::Command) -> clap::Command {
     command
         .arg(why())
         .arg(option(TICKET, "NUMBER", "The ticket of this change, such as OPS-123; a policy can demand it"))
-        .arg(at().help("Approve now, start later: \"Sun 02:00\", 02:00, \"2026-12-27 02:00\", \"in 2h\""))
+        .arg(at("Approve now, start later"))
         .arg(flag(DRY_RUN, "Only show the plan; make no request").long("dry-run"))
 }
 
-/// The option `--at`, such as `--at "Sun 02:00"`.
-pub fn at() -> Arg {
-    Arg::new(AT).long("at").value_name("TIME").value_parser(PlannedStart::from_str)
+/// The option `--at`, such as `--at "Sun 02:00"`. Its help begins with `purpose`.
+pub fn at(purpose: &str) -> Arg {
+    let examples = r#""Sun 02:00", 02:00, "2026-12-27 02:00", "in 2h""#;
+    let help = format!("{purpose}: {examples}; in the policy's timezone (default UTC)");
+    Arg::new(AT).long("at").value_name("TIME").value_parser(PlannedStart::from_str).help(help)
 }
 
 pub fn why() -> Arg {

@@ -359,7 +359,7 @@ impl OwnCommand {
                             .short('n')
                             .value_parser(label),
                         option(CLUSTER, "CLUSTER", "The cluster").short('c').required(true),
-                        at().help("Begin later: \"Sun 02:00\", 02:00, \"2026-12-27 02:00\", \"in 2h\""),
+                        at("Begin later"),
                         flag("end", "End the maintenance now, or cancel it if it has not begun"),
                         why().required_unless_present("end"),
                     ]

@@ -1,7 +1,7 @@
 //! Translates kubectl commands and questions in plain words to Petrel's commands.
 
-use super::split::Word;
-use super::tree::{BREAK_GLASS, CommandEntry, entry, is_command};
+use super::split::{Word, split};
+use super::tree::{BREAK_GLASS, CommandEntry, entry, is_command, joined};
 use actions::cluster::by_word;
 
 /// Accepts `/help` and kubectl queries such as `kubectl -n shop get pods -o wide`. For other
@@ -20,7 +20,22 @@ pub fn accept(mut words: Vec<Word>) -> Vec<Word> {
     }
     let before: Vec<Word> = words.drain(..kubectl + options).skip(kubectl).collect();
     words.extend(before);
-    without_output(words)
+    with_target(without_output(words))
+}
+
+/// Turns `describe deploy web` into `describe deploy/web`.
+fn with_target(mut words: Vec<Word>) -> Vec<Word> {
+    if let [command, kind, name, ..] = words.as_slice()
+        && command.text == "describe"
+        && by_word(&kind.text).is_some()
+        && !name.text.starts_with('-')
+        && !name.text.contains('/')
+    {
+        let name = words.remove(2);
+        words[1].text = format!("{}/{}", words[1].text, name.text);
+        words[1].span.end = words[1].span.end.max(name.span.end);
+    }
+    words
 }
 
 /// Returns how many of the first words are options and their values.
@@ -45,6 +60,23 @@ fn without_output(words: Vec<Word>) -> Vec<Word> {
         }
     }
     kept
+}
+
+/// Explains the options of a query that [`accept`] removes, and what to use instead.
+pub fn ignored(line: &str) -> Option<String> {
+    let words = split(line).ok()?;
+    let notes = words.iter().filter_map(|word| match word.text.as_str() {
+        option @ ("-f" | "--follow" | "-w" | "--watch") => {
+            Some(format!("Petrel ignores `{option}` and answers once. Repeat the command for newer data."))
+        }
+        option if option.starts_with("-o") || option.starts_with("--output") => {
+            Some("Petrel ignores `-o`. `describe KIND/NAME` shows the details of an object.".to_string())
+        }
+        _ => None,
+    });
+    let mut notes: Vec<String> = notes.collect();
+    notes.dedup();
+    (!notes.is_empty()).then(|| notes.join(" "))
 }
 
 /// Translates a kubectl command or a question, if it is one. For example, `kubectl rollout undo
@@ -105,7 +137,17 @@ pub fn advice(words: &[Word]) -> Option<&'static str> {
             "Petrel has no pipes. `find TEXT` searches objects, and `events --text` searches events.",
         );
     }
-    match words.iter().map(|word| word.text.as_str()).find(|text| !is_kubectl(text))? {
+    let mut texts = words.iter().map(|word| word.text.as_str()).skip_while(|text| is_kubectl(text));
+    let (first, second) = (texts.next()?.to_ascii_lowercase(), texts.next().unwrap_or_default());
+    match first.as_str() {
+        "resolve" | "close" => Some(
+            "An incident ends by itself when its alerts have resolved. `take ID` tells others that you \
+             handle it, and `silence ID` mutes it for a while.",
+        ),
+        "delete" if !matches!(second, "pods" | "po") && joined("delete", second).is_none() => Some(
+            "Petrel has no general `delete`. `delete-pod NAME` deletes a pod, and `scale deploy/NAME 0` \
+             stops a workload.",
+        ),
         "use" | "config" | "kubectx" | "kubens" => {
             Some("Petrel has no current context. Name the cluster and namespace with `-c` and `-n`.")
         }

@@ -17,6 +17,7 @@ mod wrong;
 pub(crate) use arguments::{AT, CLUSTER, NAMESPACE, WHY};
 pub use complete::{CompletionNames, complete};
 pub use form::{Field, Takes, fields, line};
+pub use habit::ignored;
 pub use moved::{moved, object};
 pub use own::{OwnCommand, of_button};
 pub use reference::{Described, command_help, described, overview, reference, summary};

@@ -1,6 +1,7 @@
 //! Finds the object that a command names, and replaces it with an object in another namespace or
 //! cluster.
 
+use super::habit::accept;
 use super::split::{join, split};
 use super::tree::BREAK_GLASS;
 use actions::cluster::by_word;
@@ -32,7 +33,7 @@ pub fn moved(line: &str, object: &Target) -> Option<String> {
 }
 
 fn texts(line: &str) -> Option<Vec<String>> {
-    Some(split(line).ok()?.into_iter().map(|word| word.text).collect())
+    Some(accept(split(line).ok()?).into_iter().map(|word| word.text).collect())
 }
 
 /// Returns the position of the object: a word such as `deploy/checkout`, or the first word after

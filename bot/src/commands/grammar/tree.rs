@@ -91,7 +91,10 @@ fn grammar() -> Arc<Grammar> {
     let actions = entries.iter().filter(|entry| matches!(entry, CommandEntry::Action(_)));
     let tree = root("petrel").subcommands(entries.iter().map(CommandEntry::command)).subcommand(
         root(BREAK_GLASS)
-            .about("Skip the usual approvals in an emergency; needs a reason, and everybody is notified")
+            .about(
+                "Skip the usual approvals in an emergency; needs a reason. Petrel calls nobody, but posts \
+                 the request in all rooms that get break-glass notices",
+            )
             .after_help(
                 "Example: break-glass restart deploy/checkout -n shop -c prod-eu --why \"all pods hang\"",
             )

@@ -238,6 +238,13 @@ pub fn nearest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<
     near.min_by(|a, b| a.0.cmp(&b.0).then(b.1.total_cmp(&a.1))).map(|(_, _, name)| name)
 }
 
+/// Returns the shortest command that begins with `typed`, such as `restart` for `rest`. A whole
+/// word such as `helm` does not count, because it begins unrelated commands.
+fn completed<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let fits = |name: &&str| name.strip_prefix(typed).is_some_and(|rest| !rest.starts_with('-'));
+    names.filter(|name| typed.len() >= 3 && fits(name)).min_by_key(|name| (name.len(), *name))
+}
+
 /// Turns an error of clap into a message for people.
 pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
     let context = |kind| {
@@ -257,7 +264,8 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
             if let Some(advice) = habit::advice(words) {
                 return wrong.hint(advice.into());
             }
-            match (habit::translate(words), nearest(&typed, names)) {
+            let near = completed(&typed, names.clone()).or_else(|| nearest(&typed, names));
+            match (habit::translate(words), near) {
                 (Some(texts), _) if habit::is_kubectl(&typed) || typed == "helm" => {
                     let message = "Petrel has its own command for this".into();
                     Wrong { message, near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }

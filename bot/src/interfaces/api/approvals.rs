@@ -13,7 +13,7 @@ use axum::extract::rejection::{JsonRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use jiff::Timestamp;
-use ledger::{Decision, Refusal, RequestState, RequestView, Tally, Ticker, Verdict, Wake, tally};
+use ledger::{Refusal, RequestState, RequestView, Ticker, Verdict, Wake};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -149,7 +149,7 @@ impl Approval {
     pub fn of(app: &App, view: &RequestView) -> Result<Approval, Problem> {
         let request = &view.request;
         let state = match request.state {
-            RequestState::Succeeded if is_approved(view) => "approved",
+            RequestState::Succeeded if request.has_succeeded => "approved",
             RequestState::Succeeded => "failed",
             state if state.is_final() => state.as_str(),
             _ => "waiting",
@@ -168,22 +168,10 @@ impl Approval {
         Ok(Approval {
             id: request.id.to_string(),
             state,
-            note: request.note.clone(),
+            note: view.note(),
             url: app.config.address(&format!("/requests/{}", request.id)),
             proof,
         })
-    }
-}
-
-/// Whether policy or enough votes approve the request. Ignores the stored state, which somebody
-/// with the database password could change (G10).
-fn is_approved(view: &RequestView) -> bool {
-    match &view.request.decision {
-        Decision::Allow { .. } => true,
-        Decision::Needs { quorum, .. } => {
-            tally(quorum, &view.request.ask.person, &view.votes) == Tally::Approved
-        }
-        Decision::Refuse { .. } => false,
     }
 }
 

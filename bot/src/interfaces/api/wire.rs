@@ -364,6 +364,7 @@ impl Request {
             steps: steps().collect(),
         });
         Request {
+            note: view.note(),
             votes: Some(votes.collect()),
             run,
             card: Some(draw::json(card)),

@@ -13,7 +13,7 @@ use crate::{
 use actions::cluster::Cluster;
 use actions::metric::{CLUSTER, MetricScope, Range};
 use actions::objects::{Named, parse_target};
-use actions::policy::{Access, Scope as Place};
+use actions::policy::{Access, Scope};
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
@@ -73,7 +73,7 @@ async fn usage(
 ) -> Result<String, String> {
     // Require the permission for the command `forecast`, which shows the same metrics.
     let namespace = Some(subject.namespace.as_str()).filter(|name| !name.is_empty());
-    let scope = Place::of(namespace);
+    let scope = Scope::of(namespace);
     let access = Access { query: "forecast".into(), cluster: subject.cluster.clone(), scope };
     let cluster = app.cluster_for(&viewer.who(), &access, now).map_err(|refusal| refusal.to_string())?;
     // Prometheus has no per-user permissions, so check the reader's RBAC in the cluster.

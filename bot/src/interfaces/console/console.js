@@ -26,6 +26,9 @@
       const clock = at.toLocaleTimeString([], { hour: "2-digit", minute: "2-digit" });
       const today = at.toDateString() === new Date().toDateString();
       time.textContent = today ? clock : `${at.toLocaleDateString([], { day: "numeric", month: "short" })} ${clock}`;
+      if (!time.closest("[data-planned]")) continue;
+      const utc = at.toLocaleString([], { day: "numeric", month: "short", hour: "2-digit", minute: "2-digit", hourCycle: "h23", timeZone: "UTC" });
+      time.textContent = at.getTimezoneOffset() ? `${utc} UTC, which is ${today ? "today " : ""}${time.textContent} for you` : `${utc} UTC`;
     }
   };
   localise(document);

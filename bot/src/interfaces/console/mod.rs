@@ -92,7 +92,7 @@ pub fn router() -> Router<App> {
         .route("/charts/{file}", get(charts::file))
         .route("/search", get(search::page_of))
         .route("/rules", get(rules::list))
-        .route("/policy", get(policy::page_of))
+        .route("/policy", get(policy::page_of).post(policy::explain_command))
         .route("/audit", get(audit::list))
         .route("/help", get(help::page_of))
         .route("/sign-in", get(sign_in::page).post(sign_in::submit))

@@ -1,17 +1,20 @@
 //! The page `/policy`: people, the policy file, and explanations of the policy's decisions.
 
 use super::draw::layout::{Here, page};
+use super::form::VerifiedForm;
 use super::problem::ErrorPage;
 use super::viewer::Viewer;
 use crate::app::App;
 use crate::cards::visible;
 use crate::commands::explain::{ExplanationText, explain};
 use crate::commands::line;
-use axum::extract::{Query, State};
+use actions::secret::hide_typed;
+use axum::extract::State;
 use jiff::Timestamp;
 use ledger::Actor;
 use maud::{Markup, html};
 use serde::Deserialize;
+use serde_json::json;
 use sha2::{Digest, Sha256};
 
 #[derive(Default, Deserialize)]
@@ -23,11 +26,20 @@ pub(super) struct ExplainForm {
     command: String,
 }
 
-pub(super) async fn page_of(
+/// Handles `GET /policy`.
+pub(super) async fn page_of(State(app): State<App>, viewer: Viewer) -> Result<Markup, ErrorPage> {
+    draw(app, viewer, ExplainForm::default()).await
+}
+
+/// Handles `POST /policy`. A link must not start planning, which can run commands in pods.
+pub(super) async fn explain_command(
     State(app): State<App>,
-    viewer: Viewer,
-    Query(asked): Query<ExplainForm>,
+    VerifiedForm(viewer, asked): VerifiedForm<ExplainForm>,
 ) -> Result<Markup, ErrorPage> {
+    draw(app, viewer, asked).await
+}
+
+async fn draw(app: App, viewer: Viewer, asked: ExplainForm) -> Result<Markup, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
     // Restrict this page, because the policy file names clusters, and testing a command as another
     // person reveals what that person may read.
@@ -43,7 +55,8 @@ pub(super) async fn page_of(
             h1 { "Policy" }
             section aria-labelledby="explain" {
                 h2 id="explain" { "What would policy decide?" }
-                form.fields action="/policy" {
+                form.fields method="post" action="/policy" {
+                    input type="hidden" name="csrf" value=(viewer.csrf);
                     label { span { "Command to test (Petrel does not run it)" }
                         input name="command" value=(visible::line(&asked.command)) required maxlength="2000" autocapitalize="none" spellcheck="false"
                             placeholder="restart deploy/checkout -n shop -c prod-eu";
@@ -114,7 +127,9 @@ async fn answer(
     }
     let clusters = app.clusters_for(&viewer.who(), now);
     let context = line::context(app, None, &clusters);
-    Ok(Some(explain(app, &actor, &asked.command, &context, may_read, now).await?))
+    let body = json!({"line": hide_typed(&asked.command), "as": actor});
+    app.ledger.record("policy.explained", viewer.actor.as_str(), None, &body, now).await?;
+    Ok(Some(explain(app, &viewer.actor, &actor, &asked.command, &context, may_read, now).await?))
 }
 
 /// Returns the text of the policy file, if it is the version in force.

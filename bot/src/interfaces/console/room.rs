@@ -1,6 +1,6 @@
 //! The page of a chat room, with its commands and buttons.
 
-use super::draw::card::{BUTTONS, Clicks, notice};
+use super::draw::card::{Clicks, notice};
 use super::draw::message;
 use super::draw::message::RoomReader;
 use super::draw::room::RoomPage;
@@ -11,6 +11,7 @@ use super::rooms::place;
 use super::viewer::Viewer;
 use super::{address, requests};
 use crate::app::App;
+use crate::cards::ButtonAction;
 use crate::cards::Card;
 use crate::commands::{grammar, line, people};
 use crate::interfaces::api::auth::admit;
@@ -267,23 +268,22 @@ pub(super) async fn click(
     let key = key(&viewer, &form.key)?;
     let request: RequestId =
         form.request.parse().map_err(|_| ErrorPage::Bad("The form has an invalid request id.".into()))?;
-    if !BUTTONS.contains(&form.button.as_str()) {
+    let Some(action) = ButtonAction::of(&form.button) else {
         return Err(ErrorPage::Bad("This button does not exist.".into()));
-    }
+    };
     let typed =
         |text: Option<String>| text.map(|text| text.trim().to_string()).filter(|text| !text.is_empty());
     let (reason, typed) = (typed(form.reason), typed(form.typed));
     if [&reason, &typed].into_iter().flatten().any(|text| text.chars().count() > REASON) {
         return Err(ErrorPage::Bad(format!("A reason can have at most {REASON} characters.")));
     }
-    let is_about_incident = matches!(form.button.as_str(), "take" | "give-back" | "silence");
     let event = ChatEvent::Click { button: form.button, request, digest: form.digest, reason, typed };
     let inbound = receive(&app, &viewer, &key, &place, &event, Timestamp::now()).await?;
     let private = handle(&app, inbound).await?;
     if wants_json(&headers) {
         return Ok(Json(json!({ "notice": private.map(|card| notice(&card).into_string()) })).into_response());
     }
-    let page = if is_about_incident { "incidents" } else { "requests" };
+    let page = if action.is_about_incident() { "incidents" } else { "requests" };
     match (private, form.from.as_str()) {
         (None, "request" | "incident") => Ok(Redirect::to(&format!("/{page}/{request}")).into_response()),
         (None, _) => Ok(Redirect::to(&format!("{}#r-{request}", address::room(&form.room))).into_response()),

@@ -8,7 +8,7 @@
 use super::menu::Menu;
 use super::problem::ErrorPage;
 use super::viewer::{Holder, Viewer};
-use crate::{app::App, interfaces::bearer};
+use crate::{app::App, commands::people::actors_of, interfaces::bearer};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, header};
@@ -159,10 +159,16 @@ pub async fn begin_provided(
     Ok(cookie(app, &secret, SESSION_LASTS.as_secs()))
 }
 
-/// Ends a session on all replicas, and all terminals of the person. Returns a cookie that replaces
-/// the old one.
+/// Ends all sessions of a person, in browsers and terminals. Returns a cookie that replaces the old
+/// one.
 pub async fn end(app: &App, holder: &Holder) -> Result<String, LedgerError> {
-    app.ledger.end_session(&holder.session, &holder.actor, holder.expires).await?;
+    let mut actors = vec![holder.actor.clone()];
+    if let Some(who) = app.gate.who(&holder.actor).await? {
+        actors.extend(actors_of(app, &who.person).await?);
+    }
+    // Use whole seconds, like cookies. Otherwise signing in again at once would fail.
+    let now = Timestamp::from_second(Timestamp::now().as_second()).unwrap_or(holder.expires);
+    app.ledger.end_session(&holder.session, &actors, now + SESSION_LASTS).await?;
     Ok(cookie(app, "", 0))
 }
 
@@ -204,13 +210,13 @@ impl FromRequestParts<App> for Holder {
             CookieContent::verify(cookie, Purpose::Session, now, |person| token_of(app, person))
         });
         let Some((session, token)) = session else { return Err(sign_in_first(parts)) };
-        if app.ledger.is_ended(&session.nonce).await? {
-            return Err(sign_in_first(parts));
-        }
         let Ok(actor) = format!("console:{}", session.person).parse() else {
             return Err(ErrorPage::Bad(format!("{} cannot be a name in the console", session.person)));
         };
         let expires = Timestamp::from_second(session.expires).unwrap_or(now);
+        if app.ledger.is_ended(&session.nonce, &actor, expires).await? {
+            return Err(sign_in_first(parts));
+        }
         Ok(Holder { actor, csrf: session.csrf(token), session: session.nonce, expires })
     }
 }

@@ -8,11 +8,11 @@
   // and Escape closes the list. `ask` returns the completions, and `take` inserts one. Without a
   // selection, Tab inserts the first one, or calls `extend` with all.
   const offer = (field, list, ask, take, extend) => {
-    let found = [], chosen = -1, asked = 0, wait = 0;
+    let found = [], chosen = -1, asked = 0, answered = 0, wait = 0;
     const expand = (is) => { if (field.hasAttribute("aria-expanded")) field.setAttribute("aria-expanded", String(is)); };
     const close = () => {
       clearTimeout(wait);
-      asked++; found = []; chosen = -1;
+      answered = ++asked; found = []; chosen = -1;
       list.hidden = true;
       list.replaceChildren();
       expand(false);
@@ -42,7 +42,9 @@
       const mine = ++asked;
       wait = setTimeout(async () => {
         const next = await ask(wanted);
-        if (!next || mine !== asked) return;
+        if (mine !== asked) return;
+        answered = mine;
+        if (!next) return;
         found = next; chosen = -1;
         list.replaceChildren(...found.map(draw));
         list.hidden = found.length === 0;
@@ -56,7 +58,8 @@
       if (event.key === " " && event.ctrlKey) {
         suggest(true);
       } else if (list.hidden) {
-        return false;
+        // In the command line, Tab keeps the focus while completions are loading.
+        if (!(extend && answered < asked && event.key === "Tab" && !event.shiftKey)) return false;
       } else if (up || down) {
         // Ignore late answers while the reader selects. Otherwise Enter could insert another word.
         clearTimeout(wait); asked++;

@@ -250,10 +250,10 @@ impl Discord {
         });
         for id in candidates.filter_map(|message| message["id"].as_str()) {
             // Skip messages of other cards, which can have the same text.
-            let is_anothers = self.app.ledger.is_anothers(sending.delivery, id).await;
+            let is_taken = self.app.ledger.belongs_to_other_card(sending.delivery, id).await;
             let unknown =
                 |error: LedgerError| Failed::Lost { what: "find a message", why: error.to_string() };
-            if !is_anothers.map_err(unknown)? {
+            if !is_taken.map_err(unknown)? {
                 return Ok(Some(id.to_string()));
             }
         }

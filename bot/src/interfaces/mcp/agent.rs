@@ -252,9 +252,10 @@ impl Agent {
 /// through a log.
 fn has_link(line: &AskLine) -> bool {
     // Approvers also read these parameters of the action `external`.
-    let details = ["title", "details"].into_iter().filter_map(|name| line.parameters[name].as_str());
+    let details =
+        ["title", "details", "callback"].into_iter().filter_map(|name| line.parameters[name].as_str());
     let texts = [&line.why, &line.ticket].into_iter().flatten().map(String::as_str);
     let labels = line.parameters["labels"].to_string();
     let mut all = texts.chain(details).chain([labels.as_str()]);
-    all.any(|text| text.contains("://") || text.contains("www."))
+    all.any(|text| text.contains("://") || text.to_ascii_lowercase().contains("www."))
 }

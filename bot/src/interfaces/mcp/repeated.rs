@@ -1,7 +1,7 @@
 //! Recognises repeated requests of an agent for the same change. Compares the changes of the plans,
 //! not the commands, the names of targets and clusters, or the reasons.
 
-use ledger::{ObjectRef, Request, Step, changed_lines};
+use ledger::{ObjectRef, Quantity, Request, Step, changed_lines};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -20,8 +20,11 @@ pub fn repeats(new: &Request, earlier: &Request) -> bool {
             && lines(earlier, sign).is_subset(&lines(new, sign))
 }
 
-fn command(request: &Request) -> (&str, &Value, String) {
-    (&request.plan.action, &request.plan.parameters, request.plan.target.key())
+fn command(request: &Request) -> (&str, Value, String) {
+    let mut parameters = request.plan.parameters.clone();
+    // The time for approvers does not change what they approve.
+    parameters.as_object_mut().map(|parameters| parameters.remove("within_s"));
+    (&request.plan.action, parameters, request.plan.target.key())
 }
 
 fn steps(request: &Request) -> impl Iterator<Item = &Step> {
@@ -74,7 +77,13 @@ fn lines(request: &Request, sign: char) -> BTreeSet<String> {
 fn field(line: &str) -> String {
     let Some((path, value)) = line.split_once(": ") else { return line.trim().into() };
     let name = path.rsplit([' ', '.']).next().unwrap_or_default();
-    format!("{name}: {}", value.trim_matches(['"', '\'']))
+    let value = value.trim_matches(['"', '\'']);
+    match value.parse::<Quantity>() {
+        Ok(quantity) => format!("{name}: {}", quantity.millis()),
+        Err(_) => {
+            format!("{name}: {}", value.trim_start_matches("docker.io/").trim_start_matches("library/"))
+        }
+    }
 }
 
 /// Removes the id and the time of the request from a text, because some plans write them into
@@ -126,6 +135,14 @@ mod tests {
         let value = Plan { parameters: json!({}), diff: "-  replicas: 3\n+  replicas: 5\n".into(), ..plan };
         assert!(!repeats(&request(value), &denied));
         assert!(!repeats(&request(testing::plan("cart")), &denied));
+    }
+
+    #[test]
+    fn another_spelling_of_a_value_makes_no_difference() {
+        assert_eq!(field("cpu: '2'"), field("cpu: 2000m"));
+        assert_eq!(field("memory: 1Gi"), field("memory: 1024Mi"));
+        assert_eq!(field("image: nginx:1"), field("image: docker.io/library/nginx:1"));
+        assert_ne!(field("cpu: 2"), field("cpu: 2m"));
     }
 
     #[test]

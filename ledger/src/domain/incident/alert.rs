@@ -85,7 +85,7 @@ impl Alert {
     }
 
     /// Applies an event. Events may arrive twice, late, and in the wrong order.
-    pub fn hear(mut self, event: &Event, now: Timestamp) -> (Alert, Change) {
+    pub fn apply_event(mut self, event: &Event, now: Timestamp) -> (Alert, Change) {
         self.reports = self.reports.saturating_add(1);
         match event.state {
             // A late copy of an event about an episode that has ended.

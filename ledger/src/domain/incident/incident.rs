@@ -113,7 +113,7 @@ impl Incident {
     }
 
     /// Applies a change of one alert. The incident ends when no alert is active any more.
-    fn hear(mut self, alert: &Alert, change: Change, now: Timestamp) -> Incident {
+    fn apply_event(mut self, alert: &Alert, change: Change, now: Timestamp) -> Incident {
         self.severity = self.severity.max(alert.severity);
         match change {
             Change::Began => {
@@ -241,11 +241,11 @@ pub fn assign_to_incident(
         (Change::Stale, _) => (alert, None),
         (Change::Began, open) => {
             let incident = open.unwrap_or_else(|| Incident::open(fresh, group, alert.since, now));
-            let incident = incident.hear(&alert, change, now);
+            let incident = incident.apply_event(&alert, change, now);
             (Alert { incident: Some(incident.id), ..alert }, Some(incident))
         }
         (_, Some(incident)) if alert.incident == Some(incident.id) => {
-            let incident = incident.hear(&alert, change, now);
+            let incident = incident.apply_event(&alert, change, now);
             (alert, Some(incident))
         }
         // The alert belongs to another incident, or to one that has ended.

@@ -5,7 +5,9 @@ use super::found::{AuditResult, Fault};
 use super::read::SharedSnapshot;
 use crate::store::rows::read;
 use crate::store::signed::SignedApproval;
-use crate::{Ledger, RequestId, RequestState, Result, RunId, Verdict, sql};
+use crate::{
+    Decision, Ledger, Request, RequestId, RequestState, Result, RunId, Tally, Verdict, Vote, sql, tally,
+};
 use futures::TryStreamExt;
 use jiff::Timestamp;
 use serde::Deserialize;
@@ -69,6 +71,15 @@ fn answer(actor: &str, choice: &str) -> String {
     format!("run.answered by {actor} with {choice}")
 }
 
+/// Whether the policy or enough of these votes approve the current plan of a request.
+fn is_approved(request: &Request, votes: &[Vote]) -> bool {
+    match &request.decision {
+        Decision::Allow { .. } => true,
+        Decision::Needs { quorum, .. } => tally(quorum, &request.ask.person, votes) == Tally::Approved,
+        Decision::Refuse { .. } => false,
+    }
+}
+
 impl Ledger {
     /// Adds a fault for each request whose signature is invalid or whose state does not match the
     /// log. Does the same for votes, answers and runs. Keeps one request in memory at a time.
@@ -109,6 +120,8 @@ impl Ledger {
             if unsigned > 0 {
                 fault(format!("{unsigned} of its votes and answers are not signed by Petrel"));
             }
+            let current = votes.iter().filter(|row| row.revision == request.revision);
+            let is_approved = is_approved(&request, &current.map(|row| row.vote.clone()).collect::<Vec<_>>());
             let votes = votes.iter().map(|row| {
                 let kind = if row.vote.verdict == Verdict::Approve { "vote.approved" } else { "vote.denied" };
                 vote(kind, row.vote.actor.as_str(), row.revision)
@@ -132,11 +145,13 @@ impl Ledger {
             // stored.
             for run in runs.iter().filter(|run| run.revision == request.revision) {
                 let start_by = run.start_by.unwrap_or(Timestamp::MIN);
-                if !self.keys.verify(
-                    "approval",
-                    &SignedApproval::new(&request, run.id, start_by),
-                    &run.approval,
-                ) {
+                if !is_approved
+                    || !self.keys.verify(
+                        "approval",
+                        &SignedApproval::new(&request, run.id, start_by),
+                        &run.approval,
+                    )
+                {
                     fault(format!("nobody approved its run {}", run.id));
                 }
             }

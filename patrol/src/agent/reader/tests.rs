@@ -79,7 +79,7 @@ impl Node {
                 input: false,
                 petrel: Some(Address { url: String::new(), token: String::new() }),
                 // Each call of `look` loads these rules again, which must not drop a line.
-                rules: From::Own(Box::new(move || Some(rules.clone()))),
+                rules: RuleOrigin::Own(Box::new(move || Some(rules.clone()))),
                 hide: str::to_string,
             };
             fs::create_dir_all(&options.state).unwrap();

@@ -6,7 +6,7 @@
 //! machine is.
 
 use anyhow::{Context, Result, ensure};
-use heal::intake::{AllowedClusters, IntakeContext as Told, read};
+use heal::intake::{AllowedClusters, IntakeContext, read};
 use heal::language::Catalogue;
 use heal::rules::{RuleFile, Rules};
 use jiff::Timestamp;
@@ -84,7 +84,8 @@ fn matching() {
     let body = json!({"version": "4", "alerts": [alert(
         json!({"alertname": "Alert7", "namespace": "ns-207", "pod": "checkout-7d9f8b6c5-abcde", "severity": "critical", "app": "checkout"}),
         Timestamp::UNIX_EPOCH, None)]});
-    let context = Told { scope: AllowedClusters::Any(Some("prod")), received: Timestamp::UNIX_EPOCH };
+    let context =
+        IntakeContext { scope: AllowedClusters::Any(Some("prod")), received: Timestamp::UNIX_EPOCH };
     let Ok(batch) = read(body.to_string().as_bytes(), context) else { unreachable!("the alert is right") };
     let event = &batch.events[0];
     let mut micros: Vec<f64> = (0..ROUNDS)

@@ -5,7 +5,7 @@ use super::{
     parts::{block, cluster_badge, code, local, time, tone},
     prose::prose,
 };
-use crate::cards::{Button, Card, PAST, StepLine, Table, draw::time_at, quoted, visible};
+use crate::cards::{Button, ButtonAction, Card, PAST, StepLine, Table, draw::time_at, quoted, visible};
 use ledger::RequestId;
 use maud::{Markup, html};
 use uuid::Uuid;
@@ -21,21 +21,6 @@ pub struct Clicks {
     /// there after a click.
     pub from: &'static str,
 }
-
-/// The ids of buttons that the console accepts.
-pub const BUTTONS: [&str; 11] = [
-    "approve",
-    "deny",
-    "cancel",
-    "retry",
-    "skip",
-    "undo",
-    "pull-request",
-    "details",
-    "take",
-    "give-back",
-    "silence",
-];
 
 /// Draws a card. `told` is the answer to the reader's last click, with the id of the clicked card's
 /// request.
@@ -117,7 +102,7 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
         _ => card.fields.len(),
     };
     let (first, more) = card.fields.split_at(shown);
-    // The incident on a fix's card is collapsed, so show its cause at the top for approvers.
+    // This card collapses its incident. Repeat the likely cause at the top for approvers.
     let folded = card.incident.iter().filter(|_| is_short).flat_map(|incident| &incident.fields);
     let causes = folded.filter(|(label, _)| label == PAST[0]);
     let first: Vec<_> = causes.chain(first).cloned().collect();
@@ -204,12 +189,19 @@ fn sentences(card: &Card) -> Markup {
     html! { @for paragraph in paragraphs { p { (prose(paragraph)) } } }
 }
 
+/// Labels of times that `--at` sets. Petrel reads `--at` in the policy's time zone, so the script
+/// shows these times with their zone.
+const PLANNED: [&str; 2] = ["Starts", "From"];
+
 fn fields(fields: &[(String, String)]) -> Markup {
     html! {
         @if !fields.is_empty() {
             dl {
                 @for (label, value) in fields {
-                    div.warning[label == "Warning"] { dt { (visible::line(label)) } dd { (lines(value)) } }
+                    div.warning[label == "Warning"] {
+                        dt { (visible::line(label)) }
+                        dd data-planned[PLANNED.contains(&label.as_str())] { (lines(value)) }
+                    }
                 }
             }
         }
@@ -260,7 +252,7 @@ pub fn table(table: &Table) -> Markup {
     }
 }
 
-fn lines(text: &str) -> Markup {
+pub fn lines(text: &str) -> Markup {
     html! {
         @for (at, line) in text.lines().enumerate() { @if at > 0 { br; } (prose(line)) }
     }
@@ -308,7 +300,7 @@ fn button(button: &Button, card: &Card, clicks: &Clicks, notice: Option<&Card>) 
         return html! { a.button.plain href=(link) { (visible::line(&button.label)) } };
     }
     let (Some(request), Some(digest)) = (card.request, card.digest.as_deref()) else { return html! {} };
-    if !BUTTONS.contains(&button.id.as_str()) {
+    if ButtonAction::of(&button.id).is_none() {
         return html! {};
     }
     let asks = button.wants_reason || button.wants_typed.is_some();
@@ -363,6 +355,13 @@ mod tests {
         let drawn = drawn.into_string();
         assert!(drawn.contains("<a href=\"/a\"><time datetime=\"2026-12-24T18:51:02Z\""), "{drawn}");
         assert!(drawn.contains("<a href=\"/b\">2026-12-24 18:51:02 UTC, web</a>"), "{drawn}");
+    }
+
+    #[test]
+    fn a_planned_start_is_marked_so_that_the_script_names_its_time_zone() {
+        let drawn = |label: &str| fields(&[(label.into(), "2026-12-27 02:00:00 UTC".into())]).into_string();
+        assert!(drawn("Starts").contains("<dd data-planned><time "), "{}", drawn("Starts"));
+        assert!(drawn("Expires").contains("<dd><time "), "{}", drawn("Expires"));
     }
 
     #[test]

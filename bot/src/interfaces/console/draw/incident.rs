@@ -30,7 +30,7 @@ pub fn row(incident: &Incident, handling: &Handling, production: bool, awaiting:
                 @if let Some(cluster) = incident.group.cluster() { (cluster_badge(cluster, production)) }
             }
             p.small {
-                "Severity " (incident.severity.to_string()) " · " (time(incident.times.began)) " · " code.id data-copy { (id.short()) }
+                "Severity " (incident.severity.to_string()) " of 5 · " (time(incident.times.began)) " · " code.id data-copy { (id.short()) }
                 @if let Some(last) = incident.healings.last() { " · rule “" (visible::line(&last.rule)) "”" }
             }
         }

@@ -1,9 +1,8 @@
 //! Draws the page of a workload or another object.
 
-use super::card::table;
+use super::card::{lines, table};
 use super::layout::{Here, page};
 use super::parts::{cluster_badge, code};
-use super::prose::prose;
 use super::timeline::Happened;
 use crate::cards::{Table, visible};
 use crate::interfaces::console::address;
@@ -73,7 +72,7 @@ impl Object<'_> {
             Err(why) => return html! { p.error { (visible::line(why)) } },
         };
         html! {
-            dl.facts { @for (label, value) in &answer.fields { div { dt { (visible::line(label)) } dd { (prose(value)) } } } }
+            dl.facts { @for (label, value) in &answer.fields { div { dt { (visible::line(label)) } dd { (lines(value)) } } } }
             @if let Some((header, rows)) = &answer.table {
                 h3 { "Pods" }
                 (table(&self.pods(header, rows)))

@@ -228,7 +228,8 @@ fn identity(app: &App, provider: &str, claims: &Map<String, Value>) -> Option<Ac
     // Some providers send the string "true" instead of a boolean.
     let is_verified = claims.get("email_verified").is_some_and(|it| *it == true || *it == "true");
     let email = text("email").filter(|_| is_verified);
-    let email = email.and_then(|email| format!("email:{}", email.to_lowercase()).parse::<Actor>().ok());
+    // Change only ASCII letters. The Kelvin sign would become the `k` of another address.
+    let email = email.and_then(|email| format!("email:{}", email.to_ascii_lowercase()).parse::<Actor>().ok());
     let policy = app.policy.current();
     let is_named = |actor: &Actor| policy.who(actor).is_some();
     Some(email.filter(|email| !is_named(&subject) && is_named(email)).unwrap_or(subject))

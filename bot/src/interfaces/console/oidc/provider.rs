@@ -103,11 +103,22 @@ impl Provider {
             if more.get("sub") != claims.get("sub") {
                 return Err("the user info and the ID token have different subjects".into());
             }
-            for (name, value) in more {
-                claims.entry(name).or_insert(value);
-            }
+            add_claims(&mut claims, more);
         }
         Ok(claims)
+    }
+}
+
+/// Adds the user info to the claims of the ID token, which take precedence.
+fn add_claims(claims: &mut Map<String, Value>, mut more: Map<String, Value>) {
+    // `email_verified` counts only for the address that came with it.
+    match claims.get("email") {
+        None => drop(claims.remove("email_verified")),
+        own if own != more.get("email") => drop(more.remove("email_verified")),
+        Some(_) => {}
+    }
+    for (name, value) in more {
+        claims.entry(name).or_insert(value);
     }
 }
 
@@ -125,4 +136,24 @@ async fn read<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String>
 fn escape(text: &str) -> String {
     let pair = serde_urlencoded::to_string([("", text)]).unwrap_or_default();
     pair.trim_start_matches('=').to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn an_address_is_not_verified_by_the_claim_for_another_one() {
+        let is_verified = |token: Value, info: Value| {
+            let mut claims = token.as_object().unwrap().clone();
+            add_claims(&mut claims, info.as_object().unwrap().clone());
+            claims.contains_key("email_verified")
+        };
+        let eve = json!({"email": "eve@example.org", "email_verified": true});
+        assert!(is_verified(json!({}), eve.clone()));
+        assert!(is_verified(json!({"email": "eve@example.org"}), eve.clone()));
+        assert!(!is_verified(json!({"email": "kat@example.org"}), eve));
+        assert!(!is_verified(json!({"email_verified": true}), json!({"email": "kat@example.org"})));
+    }
 }

@@ -30,8 +30,11 @@ use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
 const NO_SUCH: ErrorPage = ErrorPage::NotFound("This request does not exist.");
-/// The purpose of the challenge that adds a new passkey.
-const ADD: &str = "add";
+/// Returns the subject of the challenge for a new passkey. It changes with each new passkey, so that
+/// nobody can use a confirmation twice.
+fn adding(count: usize) -> String {
+    format!("add {count}")
+}
 /// Maximum number of passkeys per person.
 const MOST: usize = 10;
 
@@ -102,7 +105,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Marku
             p { "Some changes can be approved only with a passkey: your fingerprint, your face, or a key with a PIN." }
             ul { @for passkey in &known { li data-known-passkey { "Added " (time(passkey.added_at)) } } }
             @if !known.is_empty() { p.small { "To add a passkey, you must first confirm with an existing one." } }
-            (form(&viewer, ADD, &known, Some(&viewer.name), add))
+            (form(&viewer, &adding(known.len()), &known, Some(&viewer.name), add))
         },
     ))
 }
@@ -124,23 +127,24 @@ pub(super) async fn add(
     VerifiedForm(viewer, add): VerifiedForm<NewPasskeyForm>,
 ) -> Result<Redirect, ErrorPage> {
     let (person, console) = (viewer.who().person, console(&app, &headers)?);
-    let count = app.ledger.passkeys(&person).await?.len();
+    let count = app.ledger.stored_passkeys(&person).await?;
     if add.new_id.len() > 1_400 {
         return Err(ErrorPage::Bad("The id of this passkey is too long. Use another device.".into()));
     }
     if count >= MOST {
         return Err(ErrorPage::Bad(format!("A person can have at most {MOST} passkeys.")));
     }
+    let about = adding(app.ledger.passkeys(&person).await?.len());
     if count > 0 {
-        check(&app, &viewer, &add.used, ADD, &console).await?;
+        check(&app, &viewer, &add.used, &about, &console).await?;
     }
     let statement =
         PasskeyStatement { client_data: add.new_client_data, authenticator: add.new_authenticator };
-    let made = statement.new_key(&add.new_key, &challenge(&viewer, ADD), &console);
+    let made = statement.new_key(&add.new_key, &challenge(&viewer, &about), &console);
     let (key, counter) = made.map_err(|why| ErrorPage::Bad(why.into()))?;
     let passkey = Passkey { id: add.new_id, key, counter, added_at: Timestamp::now() };
     app.ledger.add_passkey(&person, &viewer.actor, &passkey).await?;
-    notify_passkey(&app, &person, &passkey.id).await?;
+    notify_passkey(&app, &person).await?;
     Ok(Redirect::to("/passkeys"))
 }
 

@@ -128,8 +128,8 @@ mod tests {
         let good = statement("webauthn.get", "c2", origin, host, CHECKED);
         assert_eq!(use_of(&good).unwrap().counter, 7);
         for (statement, why) in [
-            (statement("webauthn.create", "c2", origin, host, CHECKED), "another question"),
-            (statement("webauthn.get", "c1", origin, host, CHECKED), "another question"),
+            (statement("webauthn.create", "c2", origin, host, CHECKED), "a different action"),
+            (statement("webauthn.get", "c1", origin, host, CHECKED), "a different action"),
             (statement("webauthn.get", "c2", "https://evil.example", host, CHECKED), "another site"),
             (statement("webauthn.get", "c2", origin, "evil.example", CHECKED), "another site"),
             (statement("webauthn.get", "c2", origin, host, 1), "did not check"),

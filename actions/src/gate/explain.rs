@@ -1,0 +1,78 @@
+//! Explains what the gate would decide about a request, without storing it.
+
+use super::{Gate, PlannedRequest, Unplanned, stranger};
+use crate::policy::{Explained, Facts, RequestFacts};
+use crate::{cluster, identity};
+use jiff::Timestamp;
+use ledger::{Actor, Ask, LedgerError, MaskedPlan, RequestId};
+
+/// What the policy would decide about a request.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Explanation {
+    Decided(Box<MaskedPlan>, Explained),
+    /// The policy refuses every possible plan, so the gate made no plan.
+    Refused(Explained),
+    /// No plan is possible. The text says why.
+    NoPlan(String),
+}
+
+impl Gate {
+    /// Returns what [`Gate::submit`] would decide. Writes nothing.
+    pub async fn explain(&self, ask: &Ask, now: Timestamp) -> Result<Explanation, LedgerError> {
+        let policy = self.policy.current();
+        let Some(who) = identity::who(&policy, &self.ledger, &ask.actor).await? else {
+            return Ok(Explanation::NoPlan(stranger(&policy, &ask.actor).to_string()));
+        };
+        let target = cluster::exact(ask.target.clone());
+        let ask = &Ask { person: who.person.clone(), target, ..ask.clone() };
+        Ok(match self.plan(RequestId::new(), ask, &ask.parameters, &who, &policy, now).await {
+            Ok(PlannedRequest { cluster, shown, activity, .. }) => {
+                let asked = RequestFacts {
+                    who: &who,
+                    ask,
+                    cluster_labels: cluster.labels(),
+                    activity: &activity,
+                    now,
+                };
+                let explained = policy.decide(Facts { asked, plan: &shown.plan });
+                Explanation::Decided(Box::new(shown.plan), explained)
+            }
+            Err(Unplanned::NoPlan(why) | Unplanned::Nothing(why)) => Explanation::NoPlan(why),
+            Err(Unplanned::Unknown(refusal)) => Explanation::NoPlan(refusal.to_string()),
+            Err(Unplanned::Refused(explained)) => Explanation::Refused(explained),
+            Err(Unplanned::Ledger(error)) => return Err(error),
+        })
+    }
+
+    /// Returns what [`Gate::submit`] would decide if somebody else asked. Writes nothing.
+    /// Plans with the rights of `reader`, because planning reads objects and runs commands in pods.
+    pub async fn explain_to(
+        &self,
+        reader: &Actor,
+        ask: &Ask,
+        now: Timestamp,
+    ) -> Result<Explanation, LedgerError> {
+        let plan = match self.explain(&Ask { actor: reader.clone(), ..ask.clone() }, now).await? {
+            Explanation::Decided(plan, _) => plan,
+            Explanation::Refused(_) => {
+                return Ok(Explanation::NoPlan(
+                    "Petrel plans with your rights, and you may not request this".into(),
+                ));
+            }
+            no_plan @ Explanation::NoPlan(_) => return Ok(no_plan),
+        };
+        let policy = self.policy.current();
+        let (Some(who), Ok(cluster)) = (self.who(&ask.actor).await?, self.clusters.get(&ask.target.cluster))
+        else {
+            return Ok(Explanation::NoPlan(stranger(&policy, &ask.actor).to_string()));
+        };
+        let ask =
+            &Ask { person: who.person.clone(), target: cluster::exact(ask.target.clone()), ..ask.clone() };
+        let activity =
+            self.ledger.activity(&ask.person, &ask.action, &ask.target, policy.counted(), now).await?;
+        let asked =
+            RequestFacts { who: &who, ask, cluster_labels: cluster.labels(), activity: &activity, now };
+        let explained = policy.decide(Facts { asked, plan: &plan });
+        Ok(Explanation::Decided(plan, explained))
+    }
+}
