@@ -4,12 +4,12 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde_json::Value;
 
 /// Maximum number of values in a JSON text. A value of 7 bytes can need 600 bytes of memory.
-const MOST: usize = 500_000;
+const MAX_VALUES: usize = 500_000;
 
 /// Parses JSON like `serde_json::from_slice`, but fails if parsing would need too much memory.
 pub fn read<T: DeserializeOwned>(text: &[u8]) -> serde_json::Result<T> {
-    match values(text) > MOST {
-        true => Err(serde_json::Error::custom(format!("the JSON text has more than {MOST} values"))),
+    match values(text) > MAX_VALUES {
+        true => Err(serde_json::Error::custom(format!("the JSON text has more than {MAX_VALUES} values"))),
         false => serde_json::from_slice(text),
     }
 }
@@ -52,7 +52,7 @@ mod tests {
     fn a_text_with_too_many_values_is_refused_before_it_needs_memory() {
         let text = |count: usize| format!("[{}0]", "{\"\":0},".repeat(count));
         assert!(read::<Value>(text(1_000).as_bytes()).is_ok());
-        let refused = read::<Value>(text(MOST).as_bytes()).unwrap_err();
+        let refused = read::<Value>(text(MAX_VALUES).as_bytes()).unwrap_err();
         assert_eq!(refused.to_string(), "the JSON text has more than 500000 values");
     }
 }

@@ -7,7 +7,7 @@ use std::{path::PathBuf, time::Duration};
 /// Timeout of a request to another service.
 const WITHIN: Duration = Duration::from_secs(5);
 /// Maximum size of a response in bytes.
-const LARGEST: usize = 256 * 1024;
+const MAX_RESPONSE_BYTES: usize = 256 * 1024;
 
 /// The address of a service that receives signed messages.
 #[derive(Clone, Debug)]
@@ -54,8 +54,9 @@ impl Webhook {
 pub async fn send(request: reqwest::RequestBuilder) -> Result<Vec<u8>, String> {
     let failed = |error: reqwest::Error| chain(&error.without_url());
     let mut response = request.timeout(WITHIN).send().await.map_err(failed)?;
-    let answer = outside::body(&mut response, LARGEST).await.map_err(failed)?;
-    let answer = answer.ok_or_else(|| format!("the answer is larger than {} KiB", LARGEST / 1024))?;
+    let answer = outside::body(&mut response, MAX_RESPONSE_BYTES).await.map_err(failed)?;
+    let answer =
+        answer.ok_or_else(|| format!("the answer is larger than {} KiB", MAX_RESPONSE_BYTES / 1024))?;
     if response.status().is_success() {
         return Ok(answer);
     }

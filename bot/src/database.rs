@@ -47,7 +47,7 @@ pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Optio
     loop {
         let error = match Ledger::connect(&to).await {
             Ok(ledger) => return Ok(Some(OpenDatabase { ledger, private })),
-            Err(error) if error.is_passing() => error,
+            Err(error) if error.is_transient() => error,
             Err(error) => return Err(error.into()),
         };
         tracing::warn!(%error, retry_in_ms = wait.as_millis(), "waiting for the database");
@@ -127,7 +127,7 @@ pub async fn migrate(source: &DatabaseSource) -> Result<()> {
             let give_up = Instant::now() + STARTS_WITHIN;
             loop {
                 match Ledger::migrate(owner.expose_secret(), &serving).await {
-                    Err(error) if error.is_passing() && Instant::now() < give_up => {
+                    Err(error) if error.is_transient() && Instant::now() < give_up => {
                         eprintln!("waiting for the database: {error}");
                         tokio::time::sleep(Duration::from_secs(1)).await;
                     }

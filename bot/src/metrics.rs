@@ -73,10 +73,12 @@ pub struct Metrics {
     blocked_rules: Gauge,
     storms: Gauge,
     unreachable: Gauge,
+    unwatchable: Gauge,
     refused_files: Family<OfFile, Gauge>,
     panics: Counter,
     unsealed_age: Gauge<f64, AtomicU64>,
     forged_rows: Gauge,
+    pub checkpoint_failures: Counter,
     /// How long the oldest unsent audit log entry has been waiting.
     pub audit_stream_delay: Gauge<f64, AtomicU64>,
 }
@@ -135,6 +137,12 @@ impl Default for Metrics {
             blocked_rules: add(r, "blocked_rules", "Blocked rules; a person must unblock them"),
             storms: add(r, "storms", "Clusters with an alert storm"),
             unreachable: add(r, "unreachable_clusters", "Clusters that do not answer this replica"),
+            unwatchable: add(
+                r,
+                "unwatchable_clusters",
+                "Watched clusters in which Petrel may not list or watch pods, nodes or events",
+            ),
+            checkpoint_failures: add(r, "checkpoint_failures", "Failed attempts to write a checkpoint"),
             refused_files: add(
                 r,
                 "refused_files",
@@ -227,6 +235,10 @@ impl Metrics {
         self.unreachable.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
+    pub fn unwatchable_clusters(&self, count: usize) {
+        self.unwatchable.set(i64::try_from(count).unwrap_or(i64::MAX));
+    }
+
     /// Records whether the changed policy or rule file has errors. `file` is `policy` or `rules`.
     pub fn refused_file(&self, file: &'static str, is_refused: bool) {
         self.refused_files.get_or_create(&OfFile { file }).set(is_refused.into());
@@ -286,6 +298,7 @@ mod tests {
         metrics.query(Duration::from_millis(3));
         metrics.undelivered("slack");
         metrics.unreachable_clusters(1);
+        metrics.unwatchable_clusters(2);
         metrics.inspected("prod-eu", "nodes", true, Duration::from_millis(500));
         let gauges = Gauges {
             open_requests: vec![(RequestState::Awaiting, 2)],
@@ -299,6 +312,8 @@ mod tests {
             "petrel_delivery_failures_total{platform=\"slack\"} 1",
             "petrel_unsealed_entry_age_seconds 0.5",
             "petrel_unreachable_clusters 1",
+            "petrel_unwatchable_clusters 2",
+            "petrel_checkpoint_failures_total 0",
             "\ninspection_success_total{host=\"prod-eu\",check_type=\"nodes\"} 1",
             "\ninspection_duration_seconds{host=\"prod-eu\",check_type=\"nodes\"} 0.5",
             "petrel_query_duration_seconds_bucket{le=\"0.005\"} 1",

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Maximum number of releases per cluster.
-const MOST: usize = 100;
+const MAX_RELEASES: usize = 100;
 const AT_ONCE: usize = 8;
 /// Maximum number of unhealthy objects that the answer names.
 const MOST_TROUBLES: usize = 10;
@@ -109,7 +109,7 @@ async fn on_cluster(
 ) -> Result<Vec<InstalledRelease>, ClusterError> {
     let revisions = helm::revisions(cluster, asked.namespace, asked.name).await?;
     let releases: Vec<Vec<Revision>> =
-        revisions.chunk_by(Revision::is_same_release).take(MOST).map(<[Revision]>::to_vec).collect();
+        revisions.chunk_by(Revision::is_same_release).take(MAX_RELEASES).map(<[Revision]>::to_vec).collect();
     let read = releases.into_iter().map(|history| async move {
         // Ignore errors, because Helm may have deleted this revision in the meantime.
         let content = history[0].read(cluster).await.ok();

@@ -111,7 +111,8 @@ pub async fn serve(config: Config) -> Result<()> {
                 "checkpoints of the audit log are signed"
             );
             tasks.spawn(supervise((app.clone(), audit), |(app, audit)| {
-                checkpoint::keep(app.ledger.clone(), audit, app.worker.clone(), app.stop.clone())
+                let failures = app.metrics.checkpoint_failures.clone();
+                checkpoint::keep(app.ledger.clone(), audit, app.worker.clone(), failures, app.stop.clone())
             }));
         }
         None => tracing::warn!(

@@ -20,9 +20,9 @@ use ledger::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of lines in a timeline.
-const MOST: usize = 50;
+const MAX_LINES: usize = 50;
 /// Maximum number of rows that Petrel reads from each source.
-const READ: u32 = 200;
+const MAX_ROWS_PER_SOURCE: u32 = 200;
 /// Maximum number of a workload's nodes whose changes the timeline contains.
 const MOST_NODES: usize = 10;
 /// How far before an incident's start its card looks for changes.
@@ -32,9 +32,7 @@ const MOST_MESSAGES: usize = 10;
 /// Maximum number of changes on an incident's card, both before and since its start.
 const MOST_ON_CARD: usize = 3;
 /// Maximum length of an event's message in characters.
-const LONGEST: usize = 160;
-/// The colour of a request that has changed nothing yet.
-const WAITING: &str = "waiting";
+const MAX_MESSAGE_CHARS: usize = 160;
 
 /// The subject of a timeline: an object, a namespace or a cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -64,6 +62,8 @@ pub struct Moment {
     /// Whether this change created a new revision of the subject's pods, to which `rollback` can
     /// return.
     pub is_release: bool,
+    /// Whether this is a request that has not started, and so has changed nothing yet.
+    pub is_pending: bool,
 }
 
 impl Moment {
@@ -78,6 +78,7 @@ impl Moment {
             guard,
             read: None,
             is_release: false,
+            is_pending: false,
         }
     }
 }
@@ -160,7 +161,7 @@ impl App {
                 *by = self.with_approvers(by, id).await?;
             }
             shown.push(moment);
-            if shown.len() == MOST {
+            if shown.len() == MAX_LINES {
                 break;
             }
         }
@@ -183,7 +184,7 @@ pub async fn around(ledger: &Ledger, incident: &Incident) -> Result<(Vec<Moment>
     let (began, ended) = (incident.times.began, incident.ended_at().unwrap_or(Timestamp::MAX));
     let mut found = changes(ledger, &subject, began - BEFORE).await?;
     let is_fix = |moment: &Moment| incident.healings.iter().any(|one| Some(one.request) == moment.request);
-    found.retain(|moment| moment.at <= ended && moment.tone != WAITING && !is_fix(moment));
+    found.retain(|moment| moment.at <= ended && !moment.is_pending && !is_fix(moment));
     found.sort_by_key(|moment| std::cmp::Reverse(moment.at));
     let (mut before, mut since): (Vec<_>, Vec<_>) = found.into_iter().partition(|moment| moment.at <= began);
     before.truncate(MOST_ON_CARD);
@@ -212,7 +213,7 @@ async fn dependencies(
         clusters: vec![subject.cluster.clone()],
         namespace: subject.namespace.clone(),
         gone_since: Some(since),
-        limit: READ,
+        limit: MAX_ROWS_PER_SOURCE,
         ..InventoryFilter::default()
     };
     let own = InventoryFilter { kinds: vec![kind.clone()], name: Some(name.clone()), ..all.clone() };
@@ -236,7 +237,7 @@ async fn changes(
         cluster: subject.cluster.clone(),
         namespace: subject.namespace.clone(),
         since: Some(since),
-        limit: READ,
+        limit: MAX_ROWS_PER_SOURCE,
         ..VersionFilter::default()
     };
     let (mut versions, mut targets) = (Vec::new(), Vec::new());
@@ -257,7 +258,7 @@ async fn changes(
     let filter = RequestFilter {
         cluster: Some(subject.cluster.clone()),
         targets,
-        limit: READ,
+        limit: MAX_ROWS_PER_SOURCE,
         ..RequestFilter::default()
     };
     let mut requests = ledger.requests(&filter).await?;
@@ -324,7 +325,7 @@ async fn symptoms(
     subject: &TimelineSubject,
     since: Timestamp,
 ) -> Result<Vec<Moment>, LedgerError> {
-    let incidents = ledger.incidents(false, READ).await?;
+    let incidents = ledger.incidents(false, MAX_ROWS_PER_SOURCE).await?;
     let incidents = incidents.iter().map(|(incident, _)| incident);
     let here = incidents.filter(|one| one.times.detected >= since && subject.has(&one.group));
     let mut found: Vec<Moment> = here.flat_map(of_incident).collect();
@@ -362,13 +363,17 @@ async fn new_messages(
 
 fn search(subject: &TimelineSubject, namespace: Option<&str>, since: Timestamp) -> EventSearch {
     let namespace = namespace.map(String::from);
-    EventSearch { namespace, important: true, ..EventSearch::of(&subject.cluster, since, READ) }
+    EventSearch {
+        namespace,
+        important: true,
+        ..EventSearch::of(&subject.cluster, since, MAX_ROWS_PER_SOURCE)
+    }
 }
 
 /// Returns the colour of a request, or `None` for requests that change nothing.
 fn tone(request: &Request) -> Option<&'static str> {
     match request.state {
-        RequestState::Awaiting | RequestState::Approved => Some(WAITING),
+        RequestState::Awaiting | RequestState::Approved => Some("waiting"),
         RequestState::Succeeded if request.ask.break_glass => Some("neutral"),
         RequestState::Succeeded => Some("good"),
         RequestState::Running | RequestState::Verifying => Some("working"),
@@ -390,6 +395,7 @@ fn of_request(request: &Request, at: Timestamp) -> Moment {
         by,
         link: Some(format!("/requests/{}", request.id)),
         request: Some(request.id),
+        is_pending: matches!(request.state, RequestState::Awaiting | RequestState::Approved),
         ..Moment::new(at, format!("{}: {state}", request.plan.summary), Guard::request(request))
     }
 }
@@ -423,7 +429,7 @@ fn of_events(events: Vec<ClusterEvent>) -> Vec<Moment> {
         let ClusterEvent { cluster, namespace, kind, name, reason, message, .. } = event;
         let namespace = Some(namespace).filter(|namespace| !namespace.is_empty());
         let scope = Scope::of_object(&kind, namespace.as_deref(), &name);
-        let message: String = message.chars().take(LONGEST).collect();
+        let message: String = message.chars().take(MAX_MESSAGE_CHARS).collect();
         let text = format!("{reason} of {} {name}: {message}", kind.to_lowercase());
         let access = Access { query: "events".into(), cluster: cluster.clone(), scope };
         Moment {

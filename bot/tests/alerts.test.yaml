@@ -24,7 +24,7 @@ tests:
           - exp_labels: {severity: warning}
             exp_annotations:
               summary: Approved changes start late
-              description: 10% of changes start later than 1 s after their approval. Changes of the same target wait for each other; otherwise add replicas, or raise [runner] concurrency.
+              description: 10% of changes start later than 1 s after their approval. Changes of the same target wait for each other; otherwise raise the chart value `replicas` or [runner] concurrency.
       - alertname: PetrelRunUnknown
         eval_time: 1m
         exp_alerts:
@@ -53,3 +53,24 @@ tests:
       - {series: 'petrel_undelivered_cards{pod="new"}', values: 0x20}
     alert_rule_test:
       - {alertname: PetrelCardsNotDelivered, eval_time: 8m, exp_alerts: []}
+
+  - name: Petrel has lost its rights in a cluster, and cannot write checkpoints
+    interval: 1m
+    input_series:
+      - {series: petrel_unwatchable_clusters, values: 1x20}
+      - {series: petrel_checkpoint_failures_total, values: 0+1x20}
+    alert_rule_test:
+      - alertname: PetrelCannotWatchCluster
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Petrel lacks the rights to watch a cluster
+              description: "In 1 watched clusters, Petrel may not list or watch pods, nodes or events, so it misses problems there. `petrel check` names the cluster and the rights."
+      - alertname: PetrelCheckpointsNotWritten
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Petrel cannot write checkpoints of the audit log
+              description: "Without checkpoints, nobody would notice if the newest entries were deleted. Look at the volume of [audit] checkpoint_dir. Petrel's log says why writing fails."

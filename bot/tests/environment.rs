@@ -232,7 +232,7 @@ impl Environment {
     pub async fn answer(&self, person: &str, line: &str, texts: &[&str]) -> Card {
         eventually(&format!("{texts:?} in the answer to {line}"), async || {
             let card = match self.reply(person, line).await {
-                Reply::Said(card) => *card,
+                Reply::Public(card) => *card,
                 other => return Err(format!("{other:#?}")),
             };
             let shown = draw::text(&card, str::to_string);

@@ -164,7 +164,7 @@ async fn a_rule_is_blocked_after_three_ineffective_healings_until_a_person_unblo
     let bob: Actor = "console:bob".parse().unwrap();
     let id = env.open_incident().await.id;
     let reply = unblock(&env.app, &bob, id, None, env.now).await.unwrap();
-    assert!(matches!(&reply, Reply::Said(card) if card.title.contains("restart")), "{reply:?}");
+    assert!(matches!(&reply, Reply::Public(card) if card.title.contains("restart")), "{reply:?}");
     env.advance(minute);
     env.reconcile().await;
     assert_eq!(env.healings().await, 4, "a person unblocked the rule");
@@ -245,7 +245,7 @@ async fn policy_decides_who_may_take_over_silence_and_unblock_an_incident() {
         let reply = intervene(&env.app, &eve, id, intervention, env.now).await.unwrap();
         assert_eq!(
             reply,
-            Reply::wrong(no_such()),
+            Reply::private_error(no_such()),
             "who may not read an incident does not learn that it exists"
         );
     }

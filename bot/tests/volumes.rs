@@ -135,7 +135,7 @@ async fn cost_compares_what_a_pod_requests_with_what_it_needs() {
     let (key, now) = (RequestId::new(), Timestamp::now() + SignedDuration::from_hours(25));
     let line = "cost --by workload -n shop -c prod-eu";
     let answer = answer_line(&env.app, key, &actor("ann"), Some(&ops()), "cost", line, now).await;
-    let Reply::Said(card) = answer.unwrap() else { panic!("no answer") };
+    let Reply::Public(card) = answer.unwrap() else { panic!("no answer") };
 
     let rows = card.table.unwrap().rows;
     let batch = rows.iter().find(|row| row[0] == "prod-eu/shop Pod/batch").expect("the pod");

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Above this number of senders, Petrel forgets those without a recent message.
-const MOST: usize = 10_000;
+const MAX_SENDERS: usize = 10_000;
 
 #[derive(Debug, Default)]
 pub struct Rates {
@@ -20,7 +20,7 @@ impl Rates {
     pub fn admit(&self, sender: &str, cost: usize, per_minute: u32, now: Instant) -> bool {
         let full = f64::from(per_minute);
         let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
-        if buckets.len() >= MOST {
+        if buckets.len() >= MAX_SENDERS {
             buckets.retain(|_, (_, filled)| now.saturating_duration_since(*filled) < Duration::from_secs(60));
         }
         let (left, filled) = buckets.entry(sender.to_string()).or_insert((full, now));

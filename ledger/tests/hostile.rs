@@ -193,6 +193,36 @@ async fn a_forged_run_that_waits_gets_no_approval() {
 }
 
 #[tokio::test]
+async fn a_forged_step_ends_its_run() {
+    let (ledger, pool) = fresh_with_sql("hostilestep").await;
+    let request = submitted(&ledger, "web", allow()).await;
+    let fence = ledger.claim_runs("w", LONG, 1, at(1)).await.unwrap().remove(0).fence;
+    ledger.intend_step(&fence, Phase::Act, 0, &json!({}), at(2)).await.unwrap();
+    ledger.release_run(&fence).await.unwrap();
+    write(&pool, r#"update step set state = 'done', outcome = '{"answer": "chosen"}', ended_at = now()"#)
+        .await;
+    assert!(ledger.claim_runs("w", LONG, 1, at(3)).await.unwrap().is_empty());
+    assert_eq!(ledger.view(request.id).await.unwrap().unwrap().request.state, RequestState::Unknown);
+}
+
+#[tokio::test]
+async fn nobody_can_remove_a_cancellation_or_extend_the_time_for_votes() {
+    let (ledger, pool) = fresh_with_sql("hostilekeep").await;
+    submitted(&ledger, "waits", needs(1)).await;
+    let request = submitted(&ledger, "web", allow()).await;
+    let fence = ledger.claim_runs("w", LONG, 1, at(1)).await.unwrap().remove(0).fence;
+    cancel(&ledger, request.id, "ann", None, at(2)).await.unwrap();
+    for statement in [
+        "update request set cancel = null where state = 'running'",
+        "update request set expires_at = expires_at + interval '1 day' where state = 'awaiting'",
+    ] {
+        assert!(refused(&pool, statement).await.contains("never change"), "{statement}");
+    }
+    write(&pool, "update request set cancel_signature = 'x' where state = 'running'").await;
+    assert!(ledger.heartbeat(&fence, LONG).await.unwrap().is_some(), "the run still stops");
+}
+
+#[tokio::test]
 async fn a_forged_success_does_not_count() {
     let (ledger, pool) = fresh_with_sql("hostilesuccess").await;
     let honest = submitted(&ledger, "honest", allow()).await;
@@ -243,12 +273,13 @@ async fn a_forged_request_cannot_be_seen_approved_or_run() {
 }
 
 #[tokio::test]
-async fn a_forged_cancellation_is_ignored() {
+async fn a_forged_cancellation_names_nobody() {
     let (ledger, pool) = fresh_with_sql("hostilecancel").await;
     submitted(&ledger, "web", allow()).await;
     let claim = ledger.claim_runs("w", LONG, 1, at(1)).await.unwrap().remove(0);
     write(&pool, "update request set cancel = 'console:bob', cancel_signature = ask_signature").await;
-    assert_eq!(ledger.heartbeat(&claim.fence, LONG).await.unwrap(), None);
+    let by = ledger.heartbeat(&claim.fence, LONG).await.unwrap();
+    assert_eq!(by.as_ref().map(Actor::as_str), Some("database:unknown"));
     let ended = ledger.end_run(&claim.fence, &Ended::Failed("no".into()), at(2)).await.unwrap();
     assert_eq!(ended.state, RequestState::Failed, "the run still ends");
 }

@@ -1,4 +1,4 @@
-//! Attacks on findings that a person has accepted.
+//! Tests that only a person can accept a finding, and that forged database rows cannot.
 
 use crate::{hostile::write, support::*};
 use ledger::event::{Fingerprint, Origin};

@@ -81,6 +81,22 @@ async fn a_busy_room_does_not_delay_other_rooms() {
 }
 
 #[tokio::test]
+async fn a_card_may_be_posted_unless_every_earlier_claim_posted_nothing() {
+    let (ledger, _) = fresh("unposted").await;
+    ledger.say("a", &place("A"), None, &json!("a")).await.unwrap();
+    // The outcome of the third claim is unknown. Later claims cannot remove that doubt.
+    let claims = [(false, true), (false, true), (false, false), (true, true), (true, true)];
+    for (may_be_posted, posts_nothing) in claims {
+        let delivery = claim(&ledger, Take::of(1)).await.remove(0);
+        assert_eq!(delivery.may_be_posted, may_be_posted, "claim {}", delivery.token);
+        if posts_nothing {
+            ledger.posted_nothing(&delivery).await.unwrap();
+        }
+        ledger.postponed(&delivery, NOW_DUE).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_deleted_message_is_posted_again_once() {
     let (ledger, _) = fresh("deleted").await;
     let request = submitted(&ledger, "x", needs(1)).await;

@@ -5,7 +5,7 @@ mod workload;
 
 use jiff::Timestamp;
 use patrol::{
-    engine::{AfterInput, Engine, Framing, LONGEST, Log, ReadChunk, Rules},
+    engine::{AfterInput, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk, Rules},
     rule::{LogSource, Rule, When},
 };
 use std::{
@@ -75,7 +75,7 @@ impl Reader {
     fn read(&mut self, bytes: &[u8]) {
         let (mut from, now, mut found) = (0, Timestamp::now(), Vec::new());
         while from < bytes.len() {
-            let end = bytes.len().min(from + 4 * LONGEST);
+            let end = bytes.len().min(from + 4 * MAX_RECORD_BYTES);
             let next = if end == bytes.len() { AfterInput::Quiet } else { AfterInput::More };
             let input = ReadChunk {
                 bytes: &bytes[from..end],

@@ -7,11 +7,11 @@ use std::collections::HashMap;
 /// The placeholder for the variable parts of a message.
 pub const ANY: &str = "<*>";
 /// Maximum number of patterns of one log. Messages with further patterns are ignored.
-pub const MOST: usize = 200;
+pub const MAX_PATTERNS: usize = 200;
 /// Maximum number of words of a message that are compared.
 const WORDS: usize = 40;
 /// Maximum length of a word in bytes.
-const LONGEST: usize = 60;
+const MAX_WORD_BYTES: usize = 60;
 /// Messages have the same pattern if at least this share of their words is equal.
 const SIMILAR: f32 = 0.7;
 /// Maximum number of cached message hashes. One more entry would double the hash map's memory.
@@ -72,7 +72,7 @@ impl Groups {
 
     /// Returns true if there is no room for more patterns.
     pub fn is_full(&self) -> bool {
-        self.patterns.len() == MOST
+        self.patterns.len() == MAX_PATTERNS
     }
 
     /// Returns a pattern without the variable parts at its start, such as a time.
@@ -88,7 +88,7 @@ pub fn pattern(message: &str) -> String {
             format!("{name}={ANY}")
         }
         _ if has_digit(word.as_bytes()) => ANY.into(),
-        _ => word[..word.floor_char_boundary(LONGEST)].into(),
+        _ => word[..word.floor_char_boundary(MAX_WORD_BYTES)].into(),
     };
     message.split_ascii_whitespace().take(WORDS).map(word).collect::<Vec<String>>().join(" ")
 }
@@ -174,7 +174,7 @@ mod tests {
             let word: String = number.to_string().bytes().map(|digit| char::from(digit + 49)).collect();
             groups.place(format!("{word} {word}").as_bytes());
         }
-        assert_eq!((groups.patterns.len(), groups.place(b"one more")), (MOST, PatternMatch::None));
+        assert_eq!((groups.patterns.len(), groups.place(b"one more")), (MAX_PATTERNS, PatternMatch::None));
         assert!(groups.shapes.len() <= SHAPES);
     }
 }

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 use patrol::{
-    engine::{AfterInput, Engine, Framing, LONGEST, Log, ReadChunk, Rules},
+    engine::{AfterInput, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk, Rules},
     report::{Finding, NEW_ERROR, NEW_WARNING},
     rule::{After, FieldTest, LogSource, Operator, Rule, Value, When},
 };
@@ -73,7 +73,7 @@ impl Reading {
     fn read_long(&mut self, text: &[u8]) {
         let mut from = 0;
         while from < text.len() {
-            let end = text.len().min(from + 4 * LONGEST);
+            let end = text.len().min(from + 4 * MAX_RECORD_BYTES);
             let next = if end == text.len() { AfterInput::Quiet } else { AfterInput::More };
             let done = self.pass(&text[from..end], next, at(0));
             assert!(done > 0);
@@ -279,7 +279,7 @@ fn new_messages_are_found_after_a_log_had_too_many_different_ones() {
 #[test]
 fn a_long_line_without_an_end_does_not_hide_the_first_line_of_the_next_file() {
     let mut log = Reading::new(&[rule("x", "needle")]);
-    log.pass("x".repeat(2 * LONGEST).as_bytes(), AfterInput::More, at(0));
+    log.pass("x".repeat(2 * MAX_RECORD_BYTES).as_bytes(), AfterInput::More, at(0));
     log.pass(b"x", AfterInput::End, at(0));
     assert_eq!(log.read("needle\n", at(0)).len(), 1);
 }

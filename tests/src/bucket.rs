@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limit {
-    /// Number of calls that are allowed at the same time.
+    /// Size of the token bucket: the most calls in one burst.
     pub burst: f64,
     /// Number of further calls per second.
     pub per_second: f64,

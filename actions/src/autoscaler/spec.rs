@@ -12,11 +12,11 @@ use std::time::Duration;
 pub(crate) const PREVIOUS: &str = "petrel.dev/previous-hpa";
 const API: &str = "autoscaling/v2";
 const KIND: &str = "HorizontalPodAutoscaler";
-const MOST: u32 = 5_000;
+const MAX_AUTOSCALERS: u32 = 5_000;
 
 /// Returns the HPAs that scale this workload.
 pub(crate) async fn of_workload(cluster: &Cluster, workload: &ObjectRef) -> Result<Vec<Value>, ClusterError> {
-    let mut all = cluster.list(API, KIND, workload.namespace.as_deref(), None, None, MOST).await?;
+    let mut all = cluster.list(API, KIND, workload.namespace.as_deref(), None, None, MAX_AUTOSCALERS).await?;
     all.retain(|hpa| {
         let target = &hpa["spec"]["scaleTargetRef"];
         target["kind"] == workload.kind.as_str() && target["name"] == workload.name.as_str()

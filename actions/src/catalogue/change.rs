@@ -237,7 +237,9 @@ mod tests {
     fn a_patch_keeps_the_names_that_mark_its_secrets() {
         let object = |secret: &str| {
             let spec = json!({"a": {"name": "API_TOKEN", "value": secret}, "command": ["serve", "--password"], "args": [secret]});
-            json!({"kind": "Secret", "data": {"login": secret}, "spec": spec})
+            let inner = json!({"kind": "Secret", "stringData": {"login": secret}});
+            let operation = json!({"op": "add", "path": "/password", "value": secret});
+            json!({"kind": "Secret", "data": {"login": secret}, "spec": spec, "inner": inner, "operation": operation})
         };
         for patch in [merge_patch, strategic_patch] {
             let shown = crate::objects::masked(&patch(&object("hunter2"), &object("hunter3")));

@@ -10,7 +10,7 @@ use ledger::{Blast, ObjectRef};
 use serde_json::Value;
 
 /// Maximum number of objects that Petrel reads for one target.
-const MOST: u32 = 5_000;
+const MAX_OBJECTS: u32 = 5_000;
 
 /// Reads the target's objects, sorted by name. The target's name is a list of names or a label
 /// selector. Fails if a named object does not exist, or if there are no objects.
@@ -18,7 +18,7 @@ pub(crate) async fn chosen(cluster: &Cluster, target: &ObjectRef) -> Result<Vec<
     let ObjectRef { api_version, kind, namespace, name, .. } = target;
     let mut objects = if is_selector(name) {
         let labels = selector::parse(name).map_err(PlanError::Invalid)?.to_string();
-        cluster.list(api_version, kind, namespace.as_deref(), Some(&labels), None, MOST).await?
+        cluster.list(api_version, kind, namespace.as_deref(), Some(&labels), None, MAX_OBJECTS).await?
     } else {
         let named = |name: &str| ObjectRef { name: name.to_string(), ..target.clone() };
         let named: Vec<ObjectRef> = name.split(',').map(named).collect();

@@ -7,7 +7,7 @@ use crate::secret::{hide, is_secret_name};
 use ledger::{Flow, UndoWhen};
 
 /// Maximum number of workloads of each kind that are searched for uses of the ConfigMap.
-const MOST: u32 = 2_000;
+const MAX_WORKLOADS: u32 = 2_000;
 const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 
 pub struct ConfigSet;
@@ -21,7 +21,7 @@ const DEFINITION: Definition = Definition {
         Parameter::option(
             "restart-all",
             Kind::Switch,
-            "Also restart workloads that mount it as a volume, and so see the new values without a restart",
+            "Also restart workloads that mount it as a volume. By default they get the new files without a restart",
         ),
     ],
     example: "config-set configmap/checkout LOG_LEVEL=debug -n shop -c prod-eu",
@@ -124,7 +124,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let at = context.at.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string();
     let (mut restarted, mut others) = (Vec::new(), Vec::new());
     for kind in WORKLOADS {
-        for object in subject.cluster.list("apps/v1", kind, namespace.as_deref(), None, None, MOST).await? {
+        for object in
+            subject.cluster.list("apps/v1", kind, namespace.as_deref(), None, None, MAX_WORKLOADS).await?
+        {
             let reads = reads(&object["spec"]["template"], &map.name, &keys);
             let name = text(&object, "/metadata/name");
             let uid = Some(text(&object, "/metadata/uid"));

@@ -185,8 +185,10 @@ async fn kill(context: PlanContext<'_>, subject: LiveTarget, within_s: u32) -> R
     };
     let target = Target { kind: "Pod".into(), name: pod.clone(), uid: None, ..subject.target.clone() };
     let mut plan = delete_pod::plan(PlanContext { target: &target, ..context }).await?;
-    plan.summary =
-        format!("drill pod-kill: delete pod {pod} of {}, whose controller makes another", subject.words());
+    plan.summary = format!(
+        "drill pod-kill: delete pod {pod} of {}; its controller creates a replacement",
+        subject.words()
+    );
     plan.target = subject.target;
     plan.verify.within_s = within_s;
     Ok(plan)

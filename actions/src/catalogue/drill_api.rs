@@ -17,7 +17,7 @@ const POINTER: &str = "/webhooks/0/clientConfig/url";
 /// Drills are not allowed in these namespaces.
 /// Without the cluster's own components, nodes would be lost.
 const SPARED: [&str; 3] = ["kube-system", "kube-public", "kube-node-lease"];
-const MOST: u32 = 10_000;
+const MAX_PODS: u32 = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ApiFault {
@@ -88,7 +88,7 @@ pub(super) async fn plan(
     fault.is_of(&target.kind, &target.name).map_err(PlanError::Invalid)?;
     let namespace = ObjectRef::new("v1", &target.kind, None, &target.name);
     let seen = cluster.get(&namespace).await?;
-    let pods = cluster.list("v1", "Pod", Some(&target.name), None, None, MOST).await?;
+    let pods = cluster.list("v1", "Pod", Some(&target.name), None, None, MAX_PODS).await?;
     let name = format!("petrel-drill-{}", target.name);
     let object =
         ObjectRef { api_version: API_VERSION.into(), kind: KIND.into(), namespace: None, name, uid: None };

@@ -10,7 +10,7 @@ use std::time::Duration;
 pub struct External;
 
 /// Maximum length of the details in characters. Every chat can show this many.
-const LONGEST: usize = 1_500;
+const MAX_DETAILS_CHARS: usize = 1_500;
 const WITHIN: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from_secs(86_400);
 
 const DEFINITION: Definition = Definition {
@@ -34,7 +34,7 @@ const DEFINITION: Definition = Definition {
         Parameter::option(
             "callback",
             Kind::Text,
-            "An address in [approvals] callbacks that gets the decision",
+            "URL that receives the decision. It must start with a URL in [approvals] callbacks",
         ),
     ],
     example: "external ns/shop \"Deploy web 1.4\" -c prod-eu",
@@ -50,8 +50,10 @@ impl Action for External {
     fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
         for name in ["title", "details"] {
             let text = parameters[name].as_str().unwrap_or_default();
-            if text.chars().count() > LONGEST {
-                return Err(format!("{name}: write at most {LONGEST} characters, and link to the rest"));
+            if text.chars().count() > MAX_DETAILS_CHARS {
+                return Err(format!(
+                    "{name}: write at most {MAX_DETAILS_CHARS} characters, and link to the rest"
+                ));
             }
             if hide(text) != text {
                 return Err(format!("{name}: it seems to contain a secret; remove that"));

@@ -2,22 +2,16 @@
 //! The plan contains everything that a chart creates, so people approve exactly these objects.
 
 use super::definition::RELEASE;
-use super::helm_impact::{
-    Hooked, Objects, changes, check_hooks, check_kinds, differences, hidden_copies, hooked, hooks, impact,
-    is_shown,
-};
+use super::helm_compare::{Comparison, Transition, compare};
+use super::helm_impact::HelmCommand;
 use super::prelude::*;
 use crate::helm::{self, Release, Rendered, Revision};
 use crate::objects::Secrets;
-use crate::policy::Scope;
 use crate::secret::{hide, is_secret_field};
 use ledger::{Flow, UndoWhen};
-use std::collections::BTreeSet;
 
 /// Maximum length of a release name in Helm.
 const LONGEST_NAME: usize = 53;
-/// Seconds until a release without workloads must be complete.
-const PATIENCE_S: u32 = 300;
 
 const FORCE: &str = "--force-conflicts";
 
@@ -39,55 +33,67 @@ const CHART: [Parameter; 5] = [
     Parameter::file("values", "Values as YAML. Write secrets here: only the encrypted plan contains them"),
 ];
 
-pub struct Helm(&'static Definition);
+pub struct Helm(HelmCommand, &'static Definition);
 
-pub const INSTALL: Helm = Helm(&Definition {
-    name: "helm-install",
-    about: "Install a Helm chart",
-    targets: TARGETS,
-    parameters: &CHART,
-    example: "helm-install checkout shop/checkout --version 1.4.0 -n shop -c prod-eu",
-    risk: Risk::High,
-    rights: &[],
-});
+pub const INSTALL: Helm = Helm(
+    HelmCommand::Install,
+    &Definition {
+        name: "helm-install",
+        about: "Install a Helm chart",
+        targets: TARGETS,
+        parameters: &CHART,
+        example: "helm-install checkout shop/checkout --version 1.4.0 -n shop -c prod-eu",
+        risk: Risk::High,
+        rights: &[],
+    },
+);
 
-pub const UPGRADE: Helm = Helm(&Definition {
-    name: "helm-upgrade",
-    about: "Change the chart or the values of a Helm release; other values stay",
-    targets: TARGETS,
-    parameters: &CHART,
-    example: "helm-upgrade checkout shop/checkout --version 1.5.0 --set replicas=3 -n shop -c prod-eu",
-    risk: Risk::High,
-    rights: &[],
-});
+pub const UPGRADE: Helm = Helm(
+    HelmCommand::Upgrade,
+    &Definition {
+        name: "helm-upgrade",
+        about: "Change the chart or the values of a Helm release; other values stay",
+        targets: TARGETS,
+        parameters: &CHART,
+        example: "helm-upgrade checkout shop/checkout --version 1.5.0 --set replicas=3 -n shop -c prod-eu",
+        risk: Risk::High,
+        rights: &[],
+    },
+);
 
-pub const ROLLBACK: Helm = Helm(&Definition {
-    name: "helm-rollback",
-    about: "Return a Helm release to an earlier revision",
-    targets: TARGETS,
-    parameters: &[Parameter::option(
-        "to",
-        Kind::Count(1..=999_999),
-        "The revision, as `release` lists it; by default the one before",
-    )],
-    example: "helm-rollback checkout --to 3 -n shop -c prod-eu",
-    risk: Risk::High,
-    rights: &[],
-});
+pub const ROLLBACK: Helm = Helm(
+    HelmCommand::Rollback,
+    &Definition {
+        name: "helm-rollback",
+        about: "Return a Helm release to an earlier revision",
+        targets: TARGETS,
+        parameters: &[Parameter::option(
+            "to",
+            Kind::Count(1..=999_999),
+            "The revision, as `release` lists it; by default the one before",
+        )],
+        example: "helm-rollback checkout --to 3 -n shop -c prod-eu",
+        risk: Risk::High,
+        rights: &[],
+    },
+);
 
-pub const UNINSTALL: Helm = Helm(&Definition {
-    name: "helm-uninstall",
-    about: "Remove a Helm release with all its objects",
-    targets: TARGETS,
-    parameters: &[],
-    example: "helm-uninstall checkout -n shop -c prod-eu",
-    risk: Risk::High,
-    rights: &[],
-});
+pub const UNINSTALL: Helm = Helm(
+    HelmCommand::Uninstall,
+    &Definition {
+        name: "helm-uninstall",
+        about: "Remove a Helm release with all its objects",
+        targets: TARGETS,
+        parameters: &[],
+        example: "helm-uninstall checkout -n shop -c prod-eu",
+        risk: Risk::High,
+        rights: &[],
+    },
+);
 
 impl Action for Helm {
     fn definition(&self) -> &'static Definition {
-        self.0
+        self.1
     }
 
     fn check(&self, target: &Named, parameters: &Value) -> Result<(), String> {
@@ -114,7 +120,7 @@ impl Action for Helm {
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
-        Box::pin(plan(context))
+        Box::pin(plan(context, self.0))
     }
 }
 
@@ -141,79 +147,30 @@ struct ReleaseChange {
     summary: String,
 }
 
-async fn plan(context: PlanContext<'_>) -> Result<Plan> {
-    let PlanContext { action, cluster, target, .. } = context;
-    let namespace = target.namespace.clone().unwrap_or_default();
+async fn plan(context: PlanContext<'_>, asked: HelmCommand) -> Result<Plan> {
+    let PlanContext { cluster, target, .. } = context;
     let release = ObjectRef::new("helm.sh/v4", RELEASE, target.namespace.as_deref(), &target.name);
     let history = helm::history(cluster, &release).await?;
     let revision = history.first().map_or(0, |(newest, _)| newest.number);
-    // After a failed upgrade, the next upgrade replaces the last deployed revision.
-    let is_base = |(known, _): &&(Revision, String)| action != "helm-upgrade" || known.status == "deployed";
-    let base = history.iter().find(is_base).or(history.first());
-    let before = match base {
-        Some(base) => Some(content(&context, base).await?),
-        None => None,
+    let installed = installed(&context, asked, &history).await?;
+    let ReleaseChange { command, chart, after, reads, undo, summary } = match &installed {
+        Some(installed) => change(&context, asked, &release, &history, installed).await?,
+        None if asked == HelmCommand::Install => install(&context, &release).await?,
+        None => {
+            return Err(PlanError::Invalid(format!(
+                "there is no release {}; `releases` lists them",
+                release.name
+            )));
+        }
     };
-    let base = base.map(|(base, _)| base).zip(before.as_ref());
-    let ReleaseChange { command, chart, after, reads, undo, summary } =
-        next(&context, &release, &history, base).await?;
-
     let none = Release::default();
-    let (old, new) = (before.as_ref().unwrap_or(&none), after.as_ref().unwrap_or(&none));
-    let replaced =
-        if after.is_some() { old.manifest.clone() } else { helm::removed_by_uninstall(&old.manifest) };
-    let old_objects: Objects = helm::objects(cluster, &namespace, &replaced).await?.into_iter().collect();
-    let mut created = helm::objects(cluster, &namespace, &new.manifest).await?;
-    if reads.is_some_and(|reads| {
-        reads > created.iter().filter(|(object, _)| !old_objects.contains_key(object)).count()
-    }) {
-        let why = "the chart reads objects of the cluster with `lookup`; only `lookup = true` in its [[chart]] allows that";
-        return Err(PlanError::Invalid(why.into()));
-    }
-    created.extend(helm::objects(cluster, &namespace, &new.definitions).await?);
-    let new_objects = unique(created)?;
-    let mut hooked = hooked(&context, &namespace, old, new).await?;
-    let is_old = |one: &&Hooked<'_>| old.hooks.contains(one.hook);
-    let old_hooked: BTreeSet<ObjectRef> =
-        hooked.iter().filter(is_old).map(|one| one.object.clone()).collect();
-    let contained = old_objects.keys().chain(new_objects.keys()).chain(hooked.iter().map(|one| &one.object));
-    let contained: BTreeSet<&ObjectRef> = contained.collect();
-    let objects: Vec<ObjectRef> = [&release].into_iter().chain(contained).cloned().collect();
-    for object in &objects {
-        let scope = Scope::of_object(&object.kind, object.namespace.as_deref(), &object.name);
-        (context.may_read)(&scope).map_err(PlanError::Invalid)?;
-    }
+    let old = installed.as_ref().map_or(&none, |installed| &installed.content);
+    let new = after.as_ref().unwrap_or(&none);
     // Helm 4 installs with server-side apply, and then keeps the method of the release.
-    let is_server_side = before.is_none() || old.is_server_side() && command.iter().any(|word| word == FORCE);
-    let changes = changes(&context, &old_objects, &new_objects, is_server_side).await?;
-    let copies = Secrets::of([&old.config, &new.config]);
-    let mut diff = differences(&namespace, &changes, &old.config, &new.config, &copies);
-    if diff.is_empty() && old.hooks == new.hooks && action == "helm-upgrade" {
-        return Err(PlanError::Nothing(format!(
-            "release {} already has this chart and these values",
-            release.name
-        )));
-    }
-    hooked.retain(|one| is_shown(action, one.hook, old, new));
-    check_kinds(&context, &old_objects, &new_objects, &hooked).await?;
-    check_hooks(&context, &changes, &old_hooked, &mut hooked).await?;
-    diff.push_str(&hooks(&namespace, &hooked, &copies));
-    let mut blast = Blast::default();
-    let mut verify = Verify { conditions: Vec::new(), within_s: PATIENCE_S };
-    impact(&context, &changes, &hooked, &mut blast, &mut verify).await?;
-    blast.notes.extend(hidden_copies(&namespace, &changes, &hooked, &copies));
-    if let Some(owner) = old_objects
-        .values()
-        .find_map(|object| object["metadata"]["labels"]["helm.toolkit.fluxcd.io/name"].as_str())
-    {
-        blast.notes.push(format!("Flux will revert this; change HelmRelease {owner} instead"));
-        blast.in_manifests = true;
-    }
-    let of_hooks = || hooked.iter().map(|one| &one.object);
-    let removed = changes.iter().filter(|change| change.after.is_null()).map(|change| &change.object);
-    let added = new_objects.keys().filter(|object| !old_objects.contains_key(object));
-    let deletes: Vec<ObjectRef> = removed.chain(of_hooks()).cloned().collect();
-    let undo_deletes: Vec<ObjectRef> = added.chain(of_hooks()).cloned().collect();
+    let is_server_side =
+        installed.is_none() || old.is_server_side() && command.iter().any(|word| word == FORCE);
+    let Comparison { diff, blast, verify, objects, deletes, undo_deletes } =
+        compare(&context, &release, Transition { asked, old, new, reads, is_server_side }).await?;
     let step = |revision, command, chart, deletes| Step::Helm {
         release: release.clone(),
         revision,
@@ -254,52 +211,54 @@ fn busy() -> PlanError {
     PlanError::Busy(why.into())
 }
 
-/// Fails if the release contains an object twice, because Helm would apply both.
-fn unique(objects: Vec<(ObjectRef, Value)>) -> Result<Objects> {
-    let mut all = Objects::new();
-    for (object, document) in objects {
-        let why = format!("the release has two different objects {} {}", object.kind, object.name);
-        if all.insert(object, document.clone()).is_some_and(|other| other != document) {
-            return Err(PlanError::Invalid(why));
-        }
-    }
-    Ok(all)
+/// The revision of a release that a command replaces.
+struct Installed {
+    number: u32,
+    content: Release,
 }
 
-/// Returns what the command does. `history` begins with the newest revision.
-/// `base` is the revision that is replaced.
-async fn next(
+/// Returns `None` if the release does not exist. `history` begins with the newest revision.
+async fn installed(
     context: &PlanContext<'_>,
+    asked: HelmCommand,
+    history: &[(Revision, String)],
+) -> Result<Option<Installed>> {
+    // After a failed upgrade, the next upgrade replaces the last deployed revision.
+    let is_replaced =
+        |(known, _): &&(Revision, String)| asked != HelmCommand::Upgrade || known.status == "deployed";
+    let Some(entry) = history.iter().find(is_replaced).or(history.first()) else { return Ok(None) };
+    Ok(Some(Installed { number: entry.0.number, content: content(context, entry).await? }))
+}
+
+/// Returns what a command does to a release that exists.
+async fn change(
+    context: &PlanContext<'_>,
+    asked: HelmCommand,
     release: &ObjectRef,
     history: &[(Revision, String)],
-    base: Option<(&Revision, &Release)>,
+    Installed { number, content: before }: &Installed,
 ) -> Result<ReleaseChange> {
     let invalid = |why: String| Err(PlanError::Invalid(why));
-    let (name, Some(((newest, _), (base, before)))) = (&release.name, history.first().zip(base)) else {
-        return match context.action {
-            "helm-install" => install(context, release).await,
-            _ => invalid(format!("there is no release {}; `releases` lists them", release.name)),
-        };
-    };
-    match context.action {
-        "helm-install" => invalid(format!("there is a release {name} already; use helm-upgrade")),
-        "helm-upgrade" if newest.is_pending() => invalid(format!(
+    let (name, (newest, _)) = (&release.name, &history[0]);
+    match asked {
+        HelmCommand::Install => invalid(format!("there is a release {name} already; use helm-upgrade")),
+        HelmCommand::Upgrade if newest.is_pending() => invalid(format!(
             "release {name} is {}: if nobody is changing it now, repair it with helm-rollback",
             newest.status
         )),
-        "helm-upgrade" => upgrade(context, release, base.number, before).await,
-        "helm-rollback" => {
-            let asked = context.parameters["to"].as_u64();
-            let is_it = |(known, _): &&(Revision, String)| match asked {
+        HelmCommand::Upgrade => upgrade(context, release, *number, before).await,
+        HelmCommand::Rollback => {
+            let wanted = context.parameters["to"].as_u64();
+            let is_wanted = |(known, _): &&(Revision, String)| match wanted {
                 Some(number) => u64::from(known.number) == number,
                 None => matches!(known.status.as_str(), "superseded" | "deployed"),
             };
-            let Some(to) = history[1..].iter().find(is_it) else {
+            let Some(to) = history[1..].iter().find(is_wanted) else {
                 return invalid("there is no such earlier revision; `release` lists them".into());
             };
-            Ok(rollback(release, base.number, before, to.0.number, content(context, to).await?))
+            Ok(rollback(release, *number, before, to.0.number, content(context, to).await?))
         }
-        _ => Ok(ReleaseChange {
+        HelmCommand::Uninstall => Ok(ReleaseChange {
             command: vec!["uninstall".into()],
             chart: Value::Null,
             after: None,

@@ -14,6 +14,14 @@ const AT_ONCE: usize = 10;
 
 const DEFINITION: &str = "CustomResourceDefinition";
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum HelmCommand {
+    Install,
+    Upgrade,
+    Rollback,
+    Uninstall,
+}
+
 pub type Objects = BTreeMap<ObjectRef, Value>;
 
 /// An object of a hook, which `helm` creates before or after a command.
@@ -43,13 +51,13 @@ pub async fn hooked<'a>(
 
 /// Returns true if approvers must see a hook.
 /// Approvers see hooks that run now or after a failure, and hooks that are new in this release.
-pub fn is_shown(action: &str, hook: &Hook, old: &Release, new: &Release) -> bool {
+pub fn is_shown(asked: HelmCommand, hook: &Hook, old: &Release, new: &Release) -> bool {
     let runs = |when: &str| hook.events.iter().any(|event| event.ends_with(when));
     let is_old = old.hooks.contains(hook);
-    match action {
-        "helm-uninstall" => runs("delete"),
-        "helm-upgrade" if new.hooks.contains(hook) => !is_old || runs("upgrade") || runs("rollback"),
-        _ => !is_old || runs("rollback"),
+    match asked {
+        HelmCommand::Uninstall => runs("delete"),
+        HelmCommand::Upgrade if new.hooks.contains(hook) => !is_old || runs("upgrade") || runs("rollback"),
+        HelmCommand::Install | HelmCommand::Upgrade | HelmCommand::Rollback => !is_old || runs("rollback"),
     }
 }
 
@@ -57,6 +65,7 @@ pub fn is_shown(action: &str, hook: &Hook, old: &Release, new: &Release) -> bool
 /// `is_server_side` is true if `helm` changes them with server-side apply.
 pub async fn changes(
     context: &PlanContext<'_>,
+    asked: HelmCommand,
     old: &Objects,
     new: &Objects,
     is_server_side: bool,
@@ -66,7 +75,7 @@ pub async fn changes(
     for some in all.chunks(AT_ONCE) {
         let tried = some
             .iter()
-            .map(|object| attempt(context, object, old.get(object), new.get(object), is_server_side));
+            .map(|object| attempt(context, asked, object, old.get(object), new.get(object), is_server_side));
         changes.extend(try_join_all(tried).await?.into_iter().flatten());
     }
     Ok(changes)
@@ -145,6 +154,7 @@ async fn find(context: &PlanContext<'_>, object: &ObjectRef) -> Result<Option<Va
 /// If `helm` deletes the object, `after` is null.
 async fn attempt(
     context: &PlanContext<'_>,
+    asked: HelmCommand,
     object: &ObjectRef,
     old: Option<&Value>,
     new: Option<&Value>,
@@ -157,14 +167,14 @@ async fn attempt(
         (Some(live), None) => {
             // `helm uninstall` ignores the annotation in the cluster.
             let policy = text(live, "/metadata/annotations/helm.sh~1resource-policy");
-            if policy == "keep" && context.action != "helm-uninstall" {
+            if policy == "keep" && asked != HelmCommand::Uninstall {
                 return Ok(None);
             }
             Value::Null
         }
         // Send the same call as `helm`, because only the API server knows how it merges each list.
         (Some(_), Some(new))
-            if is_server_side && context.action == "helm-install" && object.kind == DEFINITION =>
+            if is_server_side && asked == HelmCommand::Install && object.kind == DEFINITION =>
         {
             context.cluster.try_helm_apply(object, new).await?
         }
@@ -362,13 +372,13 @@ mod tests {
         };
         let old = release(&["test", "pre-upgrade", "pre-rollback", "pre-delete"]);
         let new = release(&["test", "pre-upgrade", "post-install"]);
-        let shown = |action: &str, new: &Release| -> Vec<String> {
+        let shown = |asked, new: &Release| -> Vec<String> {
             let all = old.hooks.iter().chain(new.hooks.iter().filter(|hook| !old.hooks.contains(hook)));
-            let shown = all.filter(|hook| is_shown(action, hook, &old, new));
+            let shown = all.filter(|hook| is_shown(asked, hook, &old, new));
             shown.flat_map(|hook| hook.events.clone()).collect()
         };
-        assert_eq!(shown("helm-upgrade", &new), ["pre-upgrade", "pre-rollback", "post-install"]);
-        assert_eq!(shown("helm-rollback", &new), ["pre-rollback", "post-install"]);
-        assert_eq!(shown("helm-uninstall", &Release::default()), ["pre-delete"]);
+        assert_eq!(shown(HelmCommand::Upgrade, &new), ["pre-upgrade", "pre-rollback", "post-install"]);
+        assert_eq!(shown(HelmCommand::Rollback, &new), ["pre-rollback", "post-install"]);
+        assert_eq!(shown(HelmCommand::Uninstall, &Release::default()), ["pre-delete"]);
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 const ISTIO: &str = "networking.istio.io/v1";
 const KIND: &str = "VirtualService";
 /// Maximum number of objects of one kind that are read in a namespace.
-const MOST: u32 = 2_000;
+const MAX_OBJECTS: u32 = 2_000;
 
 pub struct InjectDelay;
 
@@ -132,7 +132,7 @@ fn pointer(route: usize) -> String {
 /// Returns the Service that leads to the workload.
 async fn service(subject: &LiveTarget, wanted: Option<&str>) -> Result<String> {
     let namespace = subject.reference.namespace.as_deref();
-    let all = subject.cluster.list("v1", "Service", namespace, None, None, MOST).await?;
+    let all = subject.cluster.list("v1", "Service", namespace, None, None, MAX_OBJECTS).await?;
     let labels = &subject.template()["metadata"]["labels"];
     let leads_here = |service: &&Value| {
         let selector = service["spec"]["selector"].as_object().filter(|selector| !selector.is_empty());
@@ -154,7 +154,7 @@ async fn service(subject: &LiveTarget, wanted: Option<&str>) -> Result<String> {
 
 /// Returns the VirtualService that routes requests for this Service.
 async fn routing(subject: &LiveTarget, namespace: &str, service: &str) -> Result<Option<Value>> {
-    let all = match subject.cluster.list(ISTIO, KIND, Some(namespace), None, None, MOST).await {
+    let all = match subject.cluster.list(ISTIO, KIND, Some(namespace), None, None, MAX_OBJECTS).await {
         Err(ClusterError::NotFound { .. }) => {
             let why = "the cluster has no Istio: it does not serve VirtualServices of networking.istio.io/v1";
             return Err(PlanError::Invalid(why.into()));

@@ -6,15 +6,15 @@ use crate::yaml::{MOST_ALIASED, without_lists};
 use serde_json::Value;
 
 /// Maximum size of a file in bytes.
-const LARGEST: usize = 1 << 20;
+const MAX_FILE_BYTES: usize = 1 << 20;
 /// Maximum number of objects in a file.
-const MOST: usize = 100;
+const MAX_OBJECTS: usize = 100;
 
 /// Parses the objects of a YAML or JSON file, and removes the fields that only the server sets.
 /// Sorts objects so that each one comes after those that it needs.
 /// The error quotes nothing from the file, because the file can contain secrets.
 pub fn read(file: &str) -> Result<Vec<Value>, String> {
-    if file.len() > LARGEST {
+    if file.len() > MAX_FILE_BYTES {
         return Err("the file has more than 1 MB".into());
     }
     compute(file.len(), || parse(file))
@@ -25,7 +25,7 @@ fn parse(file: &str) -> Result<Vec<Value>, String> {
         // Like Kubernetes, read 0644 as an octal number.
         legacy_octal_numbers: true,
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MOST_ALIASED },
-        budget: serde_saphyr::budget! { max_total_scalar_bytes: LARGEST },
+        budget: serde_saphyr::budget! { max_total_scalar_bytes: MAX_FILE_BYTES },
     };
     let documents: Vec<Value> =
         serde_saphyr::from_multiple_with_options(file, options).map_err(|error| match error.location() {
@@ -33,8 +33,8 @@ fn parse(file: &str) -> Result<Vec<Value>, String> {
             None => "the file is not valid YAML".into(),
         })?;
     let mut objects = without_lists(documents);
-    if objects.is_empty() || objects.len() > MOST {
-        return Err(format!("the file has {} objects; it can have 1 to {MOST}", objects.len()));
+    if objects.is_empty() || objects.len() > MAX_OBJECTS {
+        return Err(format!("the file has {} objects; it can have 1 to {MAX_OBJECTS}", objects.len()));
     }
     let mut known = Vec::new();
     for (index, object) in objects.iter_mut().enumerate() {
@@ -98,7 +98,7 @@ mod tests {
         let lists: Vec<String> = nested.iter().map(|(name, item)| list(name, item)).collect();
         assert_eq!(read(&file(&lists[..3].concat())).unwrap().len(), 1);
         assert!(read(&file(&lists.concat())).is_err());
-        let long = format!("a: &a {}\n", "x".repeat(LARGEST / 5));
+        let long = format!("a: &a {}\n", "x".repeat(MAX_FILE_BYTES / 5));
         assert!(read(&file(&[long, list("b", "*a")].concat())).is_err());
     }
 
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn the_error_says_what_is_wrong_and_quotes_nothing() {
         let twice = [object("Pod", "a"), object("Pod", "a")].join("---\n");
-        let many: String = (0..=MOST).map(|at| object("Pod", &format!("p{at}")) + "---\n").collect();
+        let many: String = (0..=MAX_OBJECTS).map(|at| object("Pod", &format!("p{at}")) + "---\n").collect();
         for (file, why) in [
             ("data:\n  password: 'hunter2\n", "the file is not valid YAML"),
             ("kind: Secret\ndata: {a: hunter2}", "object 1 needs apiVersion, kind and metadata.name"),
@@ -119,7 +119,7 @@ mod tests {
             ("", "the file has 0 objects"),
             (&twice, "the file has two objects Pod a"),
             (&many, "the file has 101 objects; it can have 1 to 100"),
-            (&"#".repeat(LARGEST + 1), "the file has more than 1 MB"),
+            (&"#".repeat(MAX_FILE_BYTES + 1), "the file has more than 1 MB"),
         ] {
             let error = read(file).unwrap_err();
             assert!(error.starts_with(why) && !error.contains("hunter2"), "{error}");

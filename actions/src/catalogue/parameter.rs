@@ -55,7 +55,7 @@ pub enum Kind {
 }
 
 /// The largest number, and the largest change of a number.
-const MOST: u32 = 999_999;
+const MAX_NUMBER: u32 = 999_999;
 
 impl Parameter {
     pub const fn option(name: &'static str, kind: Kind, help: &'static str) -> Parameter {
@@ -291,7 +291,7 @@ impl Parameter {
                 json!({"type": "integer", "minimum": range.start(), "maximum": range.end()})
             }
             Kind::Change => json!({"oneOf": [
-                {"type": "integer", "minimum": 0, "maximum": MOST},
+                {"type": "integer", "minimum": 0, "maximum": MAX_NUMBER},
                 {"type": "string", "pattern": "^[+-][0-9]{1,6}$"},
             ]}),
             Kind::Choice(words) => json!({"type": "string", "enum": words}),
@@ -330,7 +330,7 @@ impl Kind {
 
 fn digits(text: &str) -> Option<u32> {
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    text.parse().ok().filter(|count| is_number && *count <= MOST)
+    text.parse().ok().filter(|count| is_number && *count <= MAX_NUMBER)
 }
 
 fn in_millis(range: &RangeInclusive<Duration>) -> bool {

@@ -80,7 +80,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     draft.risk = Risk::High;
     draft.conditions = subject.rollout_conditions(images_are(&subject, &draft.after));
-    let pods = pods(draft.blast.pods);
+    let pods = super::workload::replaced_pods(draft.blast.pods);
     draft.summary = format!("roll back {} to revision {} ({pods})", subject.words(), wanted.number);
     temporary(context, draft.plan(context, &subject)?).await
 }

@@ -11,7 +11,7 @@ use serde_json::Map;
 const LONGEST_NAME: usize = 63;
 /// Time limit in seconds for a Job without a deadline.
 const USUAL_S: u64 = 3600;
-const MOST: u32 = 5_000;
+const MAX_JOBS: u32 = 5_000;
 /// Minimum seconds for which a finished Job exists, so that Petrel sees its result.
 const SEEN_S: u64 = 60;
 /// A Job that repeats another one has this annotation with the name of the first Job.
@@ -56,7 +56,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         blast.notes.push(format!("{} is suspended; this runs it anyway", subject.words()));
     }
     let unless_running = context.parameters["unless_running"] == true;
-    let jobs = subject.cluster.list("batch/v1", "Job", object.namespace.as_deref(), None, None, MOST).await;
+    let jobs =
+        subject.cluster.list("batch/v1", "Job", object.namespace.as_deref(), None, None, MAX_JOBS).await;
     match jobs.map(|jobs| running(&subject.reference.kind, source, &jobs)) {
         Ok(running) if running.is_empty() => {}
         Ok(running) if unless_running => {

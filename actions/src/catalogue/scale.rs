@@ -1,6 +1,6 @@
 //! `scale` sets or changes the number of replicas.
 
-use super::{prelude::*, room::FreeCapacity, workload::budgets};
+use super::{free_capacity::FreeCapacity, prelude::*, workload::budgets};
 use crate::cluster::{ClusterError, NODES};
 use futures::{
     TryFutureExt,

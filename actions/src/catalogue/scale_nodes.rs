@@ -8,7 +8,7 @@ use crate::query::{NodesNeeded, need, nodes_of_pool};
 use ledger::Target;
 use std::time::Duration;
 
-const MOST: u32 = 1_000;
+const MAX_NODES: u32 = 1_000;
 /// Time limit in seconds. The provider has to create machines and boot them.
 const WITHIN_S: u32 = 30 * 60;
 /// If a pool has these annotations, the Cluster Autoscaler sets its number of nodes.
@@ -26,7 +26,7 @@ const DEFINITION: Definition = Definition {
     parameters: &[
         Parameter::after_target(
             "nodes",
-            Kind::Count(1..=MOST),
+            Kind::Count(1..=MAX_NODES),
             "Number of nodes; by default as many as the pods will need, with headroom",
         )
         .optional(),
@@ -192,7 +192,7 @@ fn autoscaled(object: &Value) -> Option<String> {
 async fn nodes_of(cluster: &Cluster, namespace: &str, name: &str) -> Result<Vec<String>> {
     let labels = format!("cluster.x-k8s.io/deployment-name={name}");
     let machines = cluster
-        .list("cluster.x-k8s.io/v1beta2", "Machine", Some(namespace), Some(&labels), None, MOST)
+        .list("cluster.x-k8s.io/v1beta2", "Machine", Some(namespace), Some(&labels), None, MAX_NODES)
         .await?;
     let nodes = machines.iter().map(|machine| text(machine, "/status/nodeRef/name"));
     let nodes: Vec<String> = nodes.filter(|name| !name.is_empty()).collect();

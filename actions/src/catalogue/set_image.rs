@@ -116,7 +116,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         pointer,
     };
     draft.conditions = subject.rollout_conditions(fields.into_iter().map(field).collect());
-    let pods = pods(draft.blast.pods);
+    let pods = super::workload::replaced_pods(draft.blast.pods);
     draft.summary = format!("set image of {} ({pods}): {}", subject.words(), words.join(", "));
     temporary(context, draft.plan(context, &subject)?).await
 }

@@ -132,7 +132,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     draft.summary = format!(
         "set resources of container {container} of {} ({}): {}",
         subject.words(),
-        pods(draft.blast.pods),
+        super::workload::replaced_pods(draft.blast.pods),
         words.join(", ")
     );
     temporary(context, draft.plan(context, &subject)?).await

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// How many points in time are compared.
 const STEPS: u32 = 60;
-const SHORTEST: Duration = Duration::from_secs(5);
+const MIN_STEP: Duration = Duration::from_secs(5);
 
 /// An applied `hpa propose` request, with its forecast.
 pub struct AppliedProposal {
@@ -103,7 +103,7 @@ impl AppliedProposal {
         // The first value of the forecast applies to these minutes.
         let begun = self.applied.as_second();
         let since = Duration::from_secs(u64::try_from(now.as_second() - begun).unwrap_or(0));
-        let step = (since / STEPS).clamp(SHORTEST, self.step.max(SHORTEST));
+        let step = (since / STEPS).clamp(MIN_STEP, self.step.max(MIN_STEP));
         let range = Range::before(now, since, step);
         let (load, ready) = futures::future::try_join(
             autoscaler::points(cluster, &self.workload, &self.metric, range, step),

@@ -13,7 +13,7 @@ use serde_json::Value;
 /// The kinds that Petrel lists to plan and watch a rollout.
 pub const ROLLOUT: &[RbacResource] = &[PODS, NODES, REPLICA_SETS, CONTROLLER_REVISIONS, DISRUPTION_BUDGETS];
 /// Maximum number of objects of one kind that are read in a namespace.
-const MOST: u32 = 5_000;
+const MAX_OBJECTS: u32 = 5_000;
 /// Default of `progressDeadlineSeconds` in Deployments.
 const USUAL_PROGRESS_S: u32 = 600;
 const LONGEST_VERIFY_S: u32 = 2 * 3600;
@@ -127,7 +127,7 @@ impl LiveTarget {
         let namespace = self.reference.namespace.as_deref();
         let kind = "HorizontalPodAutoscaler";
         let Readable { items, unknown } =
-            self.cluster.list_readable("HPAs", "autoscaling/v2", kind, namespace, MOST).await?;
+            self.cluster.list_readable("HPAs", "autoscaling/v2", kind, namespace, MAX_OBJECTS).await?;
         let ours = items.iter().filter(|scaler| {
             scaler["spec"]["scaleTargetRef"]["kind"] == self.reference.kind.as_str()
                 && scaler["spec"]["scaleTargetRef"]["name"] == self.reference.name.as_str()
@@ -211,7 +211,7 @@ pub struct DisruptionBudgets(Readable);
 pub async fn budgets(cluster: &Cluster, namespace: Option<&str>) -> Result<DisruptionBudgets, ClusterError> {
     let kind = "PodDisruptionBudget";
     cluster
-        .list_readable("disruption budgets", "policy/v1", kind, namespace, MOST)
+        .list_readable("disruption budgets", "policy/v1", kind, namespace, MAX_OBJECTS)
         .await
         .map(DisruptionBudgets)
 }
@@ -266,4 +266,10 @@ impl DisruptionBudgets {
 /// Returns `1 pod` or `6 pods`.
 pub fn pods(count: u32) -> String {
     if count == 1 { "1 pod".into() } else { format!("{count} pods") }
+}
+
+/// Describes how many pods a change of the template replaces. A paused or `OnDelete` workload has
+/// pods, but replaces none.
+pub fn replaced_pods(count: u32) -> String {
+    if count == 0 { "replaces no pods now".into() } else { pods(count) }
 }

@@ -57,10 +57,14 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
 /// API server quotes the whole object, including the data of a Secret.
 pub fn without_objects(message: &str) -> String {
     /// A quoted value with more characters than this counts as a whole object, not a field.
-    const LONGEST: usize = 200;
+    const MAX_FIELD_CHARS: usize = 200;
     // A diff of the whole pod follows the first line.
     let lines = message.split_once('\n').filter(|_| message.contains("pod updates may not"));
     let message = lines.map_or(message, |(first, _)| first);
+    // Server-side apply prints a value of the wrong type with all its content.
+    if let Some((before, _)) = message.split_once(", got &") {
+        return before.into();
+    }
     for (at, label) in message.match_indices("Invalid value: ") {
         let (before, value) = message.split_at(at + label.len());
         let is_structure = value.split(": ").next().is_some_and(|start| start.contains(['{', '[']));
@@ -68,7 +72,7 @@ pub fn without_objects(message: &str) -> String {
         let ends =
             ["}: ", "]: ", "}\": ", "]\": "].iter().filter_map(|end| Some(value.rfind(end)? + end.len()));
         let end = ends.max().unwrap_or(value.len());
-        if is_structure && end > LONGEST {
+        if is_structure && end > MAX_FIELD_CHARS {
             return format!("{before}{HIDDEN}: {}", &value[end..]);
         }
     }

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use tower::BoxError;
 
 /// Maximum size of a response in bytes. For a watch, which has no end, it applies to each line.
-const LONGEST: usize = 64 << 20;
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// The body of a response. Reading fails if it is too long.
 pub struct Bounded<B> {
@@ -20,7 +20,7 @@ pub struct Bounded<B> {
 
 impl<B> Bounded<B> {
     pub fn new(body: B, is_watch: bool) -> Bounded<B> {
-        Bounded { body, is_watch, length: 0, longest: LONGEST }
+        Bounded { body, is_watch, length: 0, longest: MAX_RESPONSE_BYTES }
     }
 }
 

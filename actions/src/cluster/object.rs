@@ -226,7 +226,7 @@ impl Cluster {
 
     /// Returns the API path of a kind, from the built-in table or by discovery.
     /// If the cluster does not serve this version, returns the version that the cluster prefers.
-    pub(super) async fn served(&self, api_version: &str, name: &str) -> Result<Served> {
+    pub(crate) async fn served(&self, api_version: &str, name: &str) -> Result<Served> {
         if let Some(known) =
             kind::by_kind(api_version, name).filter(|known| known.group() != kind::CLUSTER_API)
         {

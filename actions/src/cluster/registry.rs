@@ -2,6 +2,7 @@
 //! Each cluster has its own client, timeout, circuit breaker and limit on concurrent calls.
 //! A slow or dead cluster therefore does not delay the others.
 
+use super::access::{EVENTS, NODES, PODS, Right, Verb, may};
 use super::breaker::Breaker;
 use super::config::{ClusterConfig, is_production};
 use super::error::ClusterError;
@@ -164,7 +165,16 @@ impl Cluster {
     pub async fn answers(&self) -> bool {
         self.version().await.is_ok()
     }
-    /// Reads the version and the nodes, within one timeout.
+    /// Returns the rights that `watch = true` needs and Petrel lacks. Asks the cluster, because
+    /// only one replica runs the watcher. Returns no rights if the cluster does not answer.
+    pub async fn missing_watch_rights(&self) -> Vec<Right> {
+        if !self.is_watched() {
+            return Vec::new();
+        }
+        let needed = may([Verb::List, Verb::Watch], [PODS, NODES, EVENTS]);
+        self.not_allowed(&needed).await.unwrap_or_default()
+    }
+    /// Reads the version, the nodes and the rights to watch, within one timeout.
     pub async fn health(&self) -> Health {
         let mut health = Health {
             name: self.name().to_string(),
@@ -191,9 +201,14 @@ impl Cluster {
                             Some(format!("{} of {} nodes are not ready", nodes.len() - ready, nodes.len()));
                     }
                 }
-                // A missing permission for nodes does not make the cluster unhealthy.
+                // Only a watched cluster needs the permission for nodes.
                 Err(ClusterError::Forbidden { .. }) => {}
                 Err(error) => health.trouble = Some(error.to_string()),
+            }
+            let missing = self.missing_watch_rights().await;
+            if !missing.is_empty() {
+                let rights = missing.iter().map(Right::to_string).collect::<Vec<_>>().join(", ");
+                health.trouble = Some(format!("Petrel cannot detect problems: not allowed to {rights}"));
             }
         })
         .await;

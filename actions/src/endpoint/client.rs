@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Timeout of a call. It is long, because some services respond only when the work is done.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of a response in bytes.
-const LARGEST: usize = 8 << 20;
+const MAX_RESPONSE_BYTES: usize = 8 << 20;
 
 pub struct Endpoint {
     config: EndpointConfig,
@@ -100,8 +100,8 @@ impl Endpoint {
             }
             Err(error) => return Err(lost(error)),
         };
-        let Some(text) = outside::body(&mut response, LARGEST).await.map_err(lost)? else {
-            let why = format!("the answer is larger than {} MiB", LARGEST >> 20);
+        let Some(text) = outside::body(&mut response, MAX_RESPONSE_BYTES).await.map_err(lost)? else {
+            let why = format!("the answer is larger than {} MiB", MAX_RESPONSE_BYTES >> 20);
             return Err(if can_repeat { CallError::Failed(why) } else { CallError::Lost(why) });
         };
         let status = response.status();

@@ -12,7 +12,7 @@ use ledger::{PullRequest, PullState};
 use serde_json::{Value, json};
 
 /// Maximum number of manifests that Petrel reads from a folder.
-const MOST: usize = 200;
+const MAX_MANIFESTS: usize = 200;
 const AT_ONCE: usize = 8;
 
 pub struct Repository<'a> {
@@ -80,7 +80,7 @@ impl Repository<'_> {
         let mut paths: Vec<String> =
             blobs.filter_map(|entry| entry["path"].as_str().map(String::from)).collect();
         paths.retain(|path| is_below(path) && is_yaml(path));
-        if paths.len() > MOST {
+        if paths.len() > MAX_MANIFESTS {
             let count = paths.len();
             return Err(format!("{folder} has {count} manifests; name a smaller folder in [[git.path]]"));
         }

@@ -22,7 +22,7 @@ pub use pause::{has_synced, pause, resume, to_pause};
 /// Maximum time to look for warnings, because people wait for the plan.
 const WITHIN: Duration = Duration::from_secs(2);
 /// Maximum number of changes in a plan that are checked for warnings.
-const MOST: usize = 20;
+const MAX_CHECKED_CHANGES: usize = 20;
 /// Maximum number of owners above an object. A Deployment of an operator has one or two.
 const MOST_OWNERS: usize = 4;
 
@@ -55,7 +55,8 @@ pub async fn warn(cluster: &Cluster, plan: &mut Plan) {
     if plan.steps.iter().any(|step| matches!(step, Step::Suspend { .. })) {
         return;
     }
-    let changes: Vec<(&ObjectRef, &Value)> = plan.steps.iter().filter_map(change).take(MOST).collect();
+    let changes: Vec<(&ObjectRef, &Value)> =
+        plan.steps.iter().filter_map(change).take(MAX_CHECKED_CHANGES).collect();
     let until = Instant::now() + WITHIN;
     let asked = changes.iter().map(|(object, change)| async move {
         timeout_at(until, outlook(cluster, object, change)).await.ok().flatten()

@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::fmt;
 
 /// Maximum number of Applications with the same name in different namespaces.
-const MOST: u32 = 20;
+const MAX_APPLICATIONS: u32 = 20;
 /// The annotation with the last manifest from Argo CD. It is missing with server-side apply.
 const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
@@ -118,7 +118,9 @@ impl Owner {
             Tool::ArgoCd => {
                 let (namespace, name) = (self.namespace.as_deref(), format!("metadata.name={}", self.name));
                 let version = "argoproj.io/v1alpha1";
-                let found = cluster.list(version, "Application", namespace, None, Some(&name), MOST).await;
+                let found = cluster
+                    .list(version, "Application", namespace, None, Some(&name), MAX_APPLICATIONS)
+                    .await;
                 return found.ok()?.into_iter().find(|application| manages(application, object));
             }
             Tool::Kustomization => ("kustomize.toolkit.fluxcd.io/v1", "Kustomization"),

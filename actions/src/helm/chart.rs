@@ -96,6 +96,10 @@ fn check(document: &Value) -> Result<(), String> {
     if let Some(name) = fields.map(|(name, _)| name).find(|name| is_variant(name)) {
         return Err(format!("a manifest of the release has the field {name}; write it in small letters"));
     }
+    // `helm` would read an empty list, and Petrel an object.
+    if items.is_none() && document.get("items").is_some() {
+        return Err(format!("a {kind} of the release has a field items that is not a list; remove it"));
+    }
     if let Some(items) = items {
         return items.iter().try_for_each(check);
     }
@@ -316,6 +320,11 @@ mod tests {
         assert!(
             check(&json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"Annotationſ": {}}})).is_err()
         );
+    }
+
+    #[test]
+    fn an_object_cannot_look_like_an_empty_list() {
+        assert!(check(&json!({"apiVersion": "v1", "kind": "Secret", "items": null})).is_err());
     }
 
     #[test]

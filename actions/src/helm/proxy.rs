@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use uuid::Uuid;
 
 /// Maximum size of a request body in bytes. API servers have the same limit.
-const LARGEST: usize = 3 << 20;
+const MAX_BODY_BYTES: usize = 3 << 20;
 /// Maximum size of the history of a release in bytes. A Secret can have 1 MiB, and Helm keeps ten.
 const LARGEST_HISTORY: usize = 64 << 20;
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
@@ -78,7 +78,7 @@ impl ApiProxy {
         let Some(path) = path.strip_prefix(&self.secret).filter(|path| path.starts_with('/')) else {
             return Ok(refusal(StatusCode::UNAUTHORIZED, "wrong address"));
         };
-        let Ok(body) = Limited::new(body, LARGEST).collect().await else {
+        let Ok(body) = Limited::new(body, MAX_BODY_BYTES).collect().await else {
             return Ok(refusal(StatusCode::PAYLOAD_TOO_LARGE, "the object is too large"));
         };
         let body = body.to_bytes();

@@ -19,9 +19,9 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 /// Maximum size of an uncompressed release in bytes.
-const LARGEST: u64 = 32 << 20;
+const MAX_RELEASE_BYTES: u64 = 32 << 20;
 /// Maximum number of revisions in a list. Helm keeps ten of each release.
-const MOST: u32 = 10_000;
+const MAX_REVISIONS: u32 = 10_000;
 /// How many revisions are read at the same time.
 const AT_ONCE: usize = 8;
 /// The chart annotation that identifies the step which has applied the chart.
@@ -97,8 +97,9 @@ pub async fn revisions(
     release: Option<&str>,
 ) -> Result<Vec<Revision>> {
     let release = release.map(|name| format!(",name={name}")).unwrap_or_default();
-    let secrets =
-        cluster.list_metadata("v1", "Secret", namespace, &format!("owner=helm{release}"), MOST).await?;
+    let secrets = cluster
+        .list_metadata("v1", "Secret", namespace, &format!("owner=helm{release}"), MAX_REVISIONS)
+        .await?;
     let read = |secret: &Value| {
         let label = |name: &str| secret["metadata"]["labels"][name].as_str();
         let at = label("modifiedAt").or(label("createdAt")).and_then(|seconds| seconds.parse().ok());
@@ -165,7 +166,7 @@ fn decode(secret: &Value) -> Option<Release> {
     let inner = BASE64_STANDARD.decode(secret["data"]["release"].as_str()?).ok()?;
     let packed = BASE64_STANDARD.decode(inner).ok()?;
     let mut text = Vec::new();
-    GzDecoder::new(packed.as_slice()).take(LARGEST).read_to_end(&mut text).ok()?;
+    GzDecoder::new(packed.as_slice()).take(MAX_RELEASE_BYTES).read_to_end(&mut text).ok()?;
     let release = json::read(&text).ok()?;
     // Refuse field names with capital letters.
     // Helm ignores the case, so it would also read a second manifest from `Manifest`.

@@ -40,7 +40,7 @@ pub(super) const ETCD_SPACE: &str = "etcd space";
 pub(super) const DRIFT: &str = "drift";
 
 /// Timeout for reading all objects of one kind.
-const LONGEST: Duration = Duration::from_secs(40);
+const LIST_TIMEOUT: Duration = Duration::from_secs(40);
 const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the permissions to list all objects that checks read.
@@ -115,14 +115,14 @@ pub(super) async fn read(
     let version = KINDS.iter().find(|(known, ..)| *known == kind).map_or("v1", |(_, version, _)| version);
     let fields = (kind == "Secret").then_some("type=kubernetes.io/tls");
     let listing = cluster.list_parts(version, kind, None, fields, |object| part(kind, object));
-    match tokio::time::timeout(LONGEST, listing).await {
+    match tokio::time::timeout(LIST_TIMEOUT, listing).await {
         Ok(Ok(objects)) => Ok(objects),
         Ok(Err(ClusterError::NotFound { .. })) => Ok(Vec::new()),
         // Without permission to list Secrets, the certificate check skips them.
         Ok(Err(ClusterError::Forbidden { .. })) if kind == "Secret" => Ok(Vec::new()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => {
-            Err(format!("reading all objects of kind {kind} takes longer than {} s", LONGEST.as_secs()))
+            Err(format!("reading all objects of kind {kind} takes longer than {} s", LIST_TIMEOUT.as_secs()))
         }
     }
 }

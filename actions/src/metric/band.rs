@@ -12,7 +12,7 @@ const AHEAD: Duration = Duration::from_secs(86_400);
 /// The probability with which the load stays inside the range.
 const LEVEL: f64 = 0.99;
 /// Smaller differences from the expected load never count as unusual.
-const LEAST: f64 = 0.3;
+const MIN_RELATIVE_DEVIATION: f64 = 0.3;
 
 /// The usual range of a load for each time of the next day.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,7 +34,8 @@ pub struct Usual {
 
 impl Usual {
     pub fn includes(&self, load: f64) -> bool {
-        (load - self.expected).abs() <= LEAST * self.expected || (self.lowest..=self.highest).contains(&load)
+        (load - self.expected).abs() <= MIN_RELATIVE_DEVIATION * self.expected
+            || (self.lowest..=self.highest).contains(&load)
     }
 }
 

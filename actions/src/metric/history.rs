@@ -36,7 +36,7 @@ pub fn resolution(horizon: Duration) -> (Duration, Duration) {
 /// The reason why there is no reliable forecast. The text says what to do.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum NoForecast {
-    #[error("there are no samples: {promql}")]
+    #[error("there are no samples for the query {promql}")]
     Missing { promql: String },
     /// The newest sample is too old, so the current load is unknown.
     #[error("the newest sample is {age} old; check that Prometheus scrapes it")]

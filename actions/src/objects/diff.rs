@@ -137,15 +137,23 @@ fn keep_hidden(before: &Value, old: &Value, after: &Value, new: &mut Value) {
         }
         (Value::Array(before), Value::Array(after), Value::Array(new)) => {
             for (at, (after, new)) in after.iter().zip(new).enumerate() {
-                let has_same_name = |item: &Value| after["name"].is_string() && item["name"] == after["name"];
-                let partners = before.iter().position(has_same_name).into_iter().chain([at]);
-                for (before, old) in partners.filter_map(|at| before.get(at).zip(old.get(at))) {
+                let all = before.iter().zip(old.as_array().into_iter().flatten()).enumerate();
+                let partners = all.filter(|(was_at, (_, old))| *was_at == at || may_be_same_item(old, after));
+                for (_, (before, old)) in partners {
                     keep_hidden(before, old, after, new);
                 }
             }
         }
         _ => {}
     }
+}
+
+/// Returns true if two items of a list share a visible value, which may be the key of the list.
+fn may_be_same_item(old: &Value, new: &Value) -> bool {
+    let mut fields = old.as_object().into_iter().flatten();
+    fields.any(|(name, value)| {
+        name != "image" && (value.is_string() || value.is_number()) && new[name] == *value
+    })
 }
 
 /// An object as lines of YAML, apart from its secrets.
@@ -245,6 +253,14 @@ fn clean_annotations(metadata: &mut Map<String, Value>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_secret_stays_hidden_if_its_item_moves_and_gets_another_name() {
+        let item = |name: &str| json!({"id": "a", "name": name, "value": "hunter2"});
+        let diff =
+            diff(&json!({"list": [item("API_TOKEN")]}), &json!({"list": [{"id": "z"}, item("x")]}), true);
+        assert!(!diff.contains("hunter"), "{diff}");
+    }
 
     #[test]
     fn a_secret_stays_hidden_if_only_its_name_changes() {

@@ -7,9 +7,9 @@ use ledger::{ClusterEvent, ObjectRef};
 use serde_json::Value;
 
 /// Maximum number of events that a function returns.
-const SHOWN: usize = 30;
+const MAX_EVENTS_RETURNED: usize = 30;
 /// Maximum number of events to read. Petrel must read all of them, because they are not sorted.
-const READ: u32 = 5_000;
+const MAX_EVENTS_READ: u32 = 5_000;
 /// Maximum length of names and messages of events in characters, according to Kubernetes.
 const LONGEST_NAME: usize = 253;
 const LONGEST_MESSAGE: usize = 1024;
@@ -40,7 +40,7 @@ async fn select(
         Some(target) => target.namespace.as_deref().or(Some("default")),
         None => namespace,
     };
-    let mut events = cluster.list("v1", "Event", namespace, None, fields, READ).await?;
+    let mut events = cluster.list("v1", "Event", namespace, None, fields, MAX_EVENTS_READ).await?;
     if let Some(target) = target {
         let owned = owned(cluster, target).await?;
         events.retain(|event| {
@@ -54,7 +54,7 @@ async fn select(
     events.sort_by_cached_key(|event| {
         event_time(event).as_str().and_then(|text| text.parse::<Timestamp>().ok())
     });
-    Ok(events.split_off(events.len().saturating_sub(SHOWN)))
+    Ok(events.split_off(events.len().saturating_sub(MAX_EVENTS_RETURNED)))
 }
 
 /// Returns the objects that a workload owns, including its pods.
@@ -62,7 +62,7 @@ async fn select(
 async fn owned(cluster: &Cluster, target: &ObjectRef) -> Result<Vec<Value>, ClusterError> {
     let list = |api_version, kind, labels: Option<String>| async move {
         match cluster
-            .list(api_version, kind, target.namespace.as_deref(), labels.as_deref(), None, READ)
+            .list(api_version, kind, target.namespace.as_deref(), labels.as_deref(), None, MAX_EVENTS_READ)
             .await
         {
             // Without permission to list this kind, return only events of the other objects.

@@ -4,7 +4,7 @@ use crate::secret::{
     CommandParser, HIDDEN, ends_in_secret, find, is_no_secret, is_program, is_secret_below, is_secret_field,
     is_secret_name, replace, secret_parts,
 };
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 /// Returns a copy of the object without secrets.
 pub fn masked(object: &Value) -> Value {
@@ -21,12 +21,25 @@ pub fn mask_object(value: &mut Value) {
 /// Adds unchanged fields of `object` to a patch for it, if they mark a value of the patch as secret.
 /// An example is the `name` next to a `value`. People see patches, but not the object.
 pub fn keep_secret_names(patch: &mut Map<String, Value>, object: &Map<String, Value>) {
-    for (field, name) in [("value", "name"), ("value", "key"), ("args", "command"), ("data", "kind")] {
-        let (Some(value), Some(text)) = (patch.get(field), object.get(name)) else { continue };
-        if masked(&json!({field: value, name: text}))[field] != masked(&json!({field: value}))[field] {
-            patch.entry(name).or_insert(text.clone());
+    let changed: Vec<String> = patch.keys().cloned().collect();
+    let shown = |fields: &Map<String, Value>| -> Vec<Value> {
+        let mut masked = masked(&Value::Object(fields.clone()));
+        changed.iter().map(|name| masked[name].take()).collect()
+    };
+    let mut whole = object.clone();
+    whole.extend(patch.clone());
+    let wanted = shown(&whole);
+    if shown(patch) == wanted {
+        return;
+    }
+    // Keep only the fields that make a difference.
+    for name in object.keys().filter(|name| !changed.contains(name)) {
+        let Some(value) = whole.remove(name) else { continue };
+        if shown(&whole) != wanted {
+            whole.insert(name.clone(), value);
         }
     }
+    *patch = whole;
 }
 
 /// A function that returns the text to show instead of a secret.

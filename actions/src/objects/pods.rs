@@ -7,12 +7,13 @@ use ledger::ObjectRef;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-const MOST: u32 = 5_000;
+const MAX_PODS: u32 = 5_000;
 
 /// Returns the pods of a workload, without completed and failed pods.
 pub async fn pods_of(cluster: &Cluster, workload: &ObjectRef, object: &Value) -> Result<Vec<Value>> {
     let Some(selector) = pod_selector(object) else { return Ok(Vec::new()) };
-    let pods = cluster.list("v1", "Pod", workload.namespace.as_deref(), Some(&selector), None, MOST).await?;
+    let pods =
+        cluster.list("v1", "Pod", workload.namespace.as_deref(), Some(&selector), None, MAX_PODS).await?;
     Ok(pods.into_iter().filter(|pod| is_live(pod) && belongs_to(pod, workload, object)).collect())
 }
 
@@ -43,7 +44,7 @@ pub fn is_live(pod: &Value) -> bool {
 /// Returns the pods that a drain evicts from a node. DaemonSet pods and static pods stay.
 pub async fn pods_to_move(cluster: &Cluster, node: &str) -> Result<Vec<Value>> {
     let on_node = format!("spec.nodeName={node}");
-    let pods = cluster.list("v1", "Pod", None, None, Some(&on_node), MOST).await?;
+    let pods = cluster.list("v1", "Pod", None, None, Some(&on_node), MAX_PODS).await?;
     let stays = |pod: &Value| {
         controller(pod).is_some_and(|owner| owner["kind"] == "DaemonSet")
             || pod["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_string()

@@ -11,7 +11,7 @@ use serde_json::Value;
 const HASH_LABEL: &str = "pod-template-hash";
 /// Annotation with the earlier revision numbers of a reused ReplicaSet, such as `1,3`.
 const EARLIER_NUMBERS: &str = "deployment.kubernetes.io/revision-history";
-const MOST: u32 = 500;
+const MAX_REVISIONS: u32 = 500;
 
 pub struct PodRevision {
     pub number: u64,
@@ -33,7 +33,7 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
     let is_deployment = workload["kind"] == "Deployment";
     let (kind, labels) =
         if is_deployment { ("ReplicaSet", Some(selector.as_str())) } else { ("ControllerRevision", None) };
-    let history = cluster.list("apps/v1", kind, namespace, labels, None, MOST).await?;
+    let history = cluster.list("apps/v1", kind, namespace, labels, None, MAX_REVISIONS).await?;
     let mut revisions: Vec<PodRevision> = history
         .iter()
         .filter(|object| controller(object).is_some_and(|owner| owner["uid"] == workload["metadata"]["uid"]))

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 /// Minimum length of a copy in bytes. Shorter secrets are often parts of other words.
-const SHORTEST: usize = 6;
+const MIN_SECRET_BYTES: usize = 6;
 
 /// Fields of Kubernetes' own kinds that can contain any text.
 const TEXTS: [&str; 7] = ["data", "binaryData", "stringData", "annotations", "args", "command", "value"];
@@ -80,10 +80,12 @@ fn pattern(values: &Value) -> Option<Regex> {
     let mut texts = Vec::new();
     mask(&mut values.clone(), &mut |secret| {
         texts.extend(secret.lines().map(|line| line.trim().to_string()));
+        // Other masks and escapes can cut a secret at its special characters.
+        texts.extend(secret.split(|c: char| !c.is_alphanumeric() && !"-_.+=".contains(c)).map(String::from));
         texts.push(BASE64_STANDARD.encode(secret));
         HIDDEN.into()
     });
-    texts.retain(|text| text.len() >= SHORTEST);
+    texts.retain(|text| text.len() >= MIN_SECRET_BYTES);
     if texts.is_empty() {
         return None;
     }

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use std::collections::BTreeMap;
 
 /// Maximum number of windows that the calendar shows for one freeze.
-const MOST: usize = 20;
+const MAX_WINDOWS: usize = 20;
 
 /// A period in which a freeze refuses changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl Policy {
     ) -> Vec<FreezeWindow> {
         let mut all = Vec::new();
         for freeze in &self.freezes {
-            for (from, end) in freeze.windows(now).take_while(|(from, _)| *from < until).take(MOST) {
+            for (from, end) in freeze.windows(now).take_while(|(from, _)| *from < until).take(MAX_WINDOWS) {
                 let mut frozen = Vec::new();
                 for (cluster, labels) in clusters {
                     let (zone, scope, change) = (self.zone, None, None);

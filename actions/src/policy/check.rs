@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
 /// Maximum nesting depth of a condition. It limits the stack that evaluation needs.
-const DEEPEST: usize = 40;
+const MAX_DEPTH: usize = 40;
 
 /// Functions that conditions may call, besides operators.
 const FUNCTIONS: &[&str] =
@@ -101,8 +101,10 @@ impl<'a> ConditionChecker<'a> {
     }
 
     fn walk(&mut self, node: &IdedExpr) -> Result<Depends> {
-        if self.depth > DEEPEST {
-            return Err(self.fault(node, format!("nested more than {DEEPEST} deep; split it into two rules")));
+        if self.depth > MAX_DEPTH {
+            return Err(
+                self.fault(node, format!("nested more than {MAX_DEPTH} deep; split it into two rules"))
+            );
         }
         self.depth += 1;
         let depends = self.expression(node)?;

@@ -10,7 +10,7 @@ use cel::{Context, Env, IdedExpr, Value, common::types::CelBool};
 use std::sync::Arc;
 
 /// Maximum length of a condition in bytes. Typical conditions have about a hundred.
-const LONGEST: usize = 2_000;
+const MAX_CONDITION_BYTES: usize = 2_000;
 
 #[derive(Clone, Debug)]
 pub(super) struct Condition {
@@ -23,10 +23,13 @@ pub(super) struct Condition {
 impl Condition {
     /// Parses and checks a condition. Needs a large stack: see [`with_big_stack`].
     pub fn compile(text: &str, names: &Names<'_>, env: &Arc<Env>) -> Result<Condition, ConditionError> {
-        if text.len() > LONGEST {
+        if text.len() > MAX_CONDITION_BYTES {
             return Err(ConditionError {
                 offset: 0,
-                message: format!("a condition may have at most {LONGEST} bytes; this has {}", text.len()),
+                message: format!(
+                    "a condition may have at most {MAX_CONDITION_BYTES} bytes; this has {}",
+                    text.len()
+                ),
             });
         }
         let program = env.compile(text).map_err(|errors| syntax(text, &errors))?;

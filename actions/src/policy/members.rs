@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use toml::Spanned;
 
 /// Maximum length of the name of a person or group.
-const LONGEST: usize = 128;
+const MAX_NAME_BYTES: usize = 128;
 /// Characters that names can contain besides letters and digits.
 const MARKS: &str = "._-";
 /// Characters that Kubernetes users and groups can contain, as in `oidc:ann@example.org`.
@@ -138,11 +138,11 @@ pub fn nobody_in<'a>(
 fn word(source: &PolicyText<'_>, text: &Spanned<String>, what: &str, marks: &str) -> Result<String> {
     let value = text.get_ref();
     if value.is_empty()
-        || value.len() > LONGEST
+        || value.len() > MAX_NAME_BYTES
         || !value.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(c))
     {
         let message =
-            format!("{what} must have 1 to {LONGEST} characters: letters, digits, and any of {marks}");
+            format!("{what} must have 1 to {MAX_NAME_BYTES} characters: letters, digits, and any of {marks}");
         return Err(source.at(text, message));
     }
     Ok(value.clone())

@@ -8,7 +8,7 @@ use ledger::Refusal;
 use std::str::FromStr;
 
 /// How far ahead people can plan a change.
-const FURTHEST: SignedDuration = SignedDuration::from_hours(31 * 24);
+const MAX_LEAD_TIME: SignedDuration = SignedDuration::from_hours(31 * 24);
 
 /// When a change should start. Local times are in the time zone of the policy file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ impl Policy {
         };
         match Timestamp::from_second(at.as_second()) {
             Ok(at) if at <= now => refused("The planned start is in the past."),
-            Ok(at) if now.duration_until(at) <= FURTHEST => Ok(at),
+            Ok(at) if now.duration_until(at) <= MAX_LEAD_TIME => Ok(at),
             _ => refused("A change can be planned at most 31 days ahead."),
         }
     }

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use toml::Spanned;
 
 /// Maximum size of a policy file in bytes.
-const LARGEST: usize = 1 << 20;
+const MAX_FILE_BYTES: usize = 1 << 20;
 
 impl Policy {
     /// Parses and compiles a policy. `file` is only used in messages.
@@ -40,9 +40,11 @@ impl Policy {
 
 /// Compiles a policy. `actions` and `queries` are the names that rules may use.
 fn read(source: &PolicyText<'_>, actions: &[&str], queries: &[&str]) -> Result<Policy> {
-    if source.text.len() > LARGEST {
-        return Err(source
-            .error(0, format!("a policy may have at most {LARGEST} bytes; this has {}", source.text.len())));
+    if source.text.len() > MAX_FILE_BYTES {
+        return Err(source.error(
+            0,
+            format!("a policy may have at most {MAX_FILE_BYTES} bytes; this has {}", source.text.len()),
+        ));
     }
     let file: file::PolicyFile = toml::from_str(source.text).map_err(|error| {
         source.error(error.span().map_or(0, |span| span.start), error.message().replace('\n', " "))

@@ -297,7 +297,7 @@ fn spec_section(kind: &str, object: &Value) -> Option<String> {
 }
 
 fn brief_container(container: &Value) -> Value {
-    const SHOWN: [&str; 11] = [
+    const SHOWN_FIELDS: [&str; 11] = [
         "name",
         "image",
         "command",
@@ -310,7 +310,7 @@ fn brief_container(container: &Value) -> Value {
         "readinessProbe",
         "startupProbe",
     ];
-    let fields = SHOWN
+    let fields = SHOWN_FIELDS
         .iter()
         .filter_map(|field| container.get(*field).map(|value| (field.to_string(), value.clone())));
     Value::Object(fields.filter(|(_, value)| !value.as_object().is_some_and(Map::is_empty)).collect())

@@ -15,8 +15,8 @@ use serde_json::Value;
 /// Options that search Petrel's database instead of the cluster.
 const FILTERS: [&str; 3] = ["since", "reason", "text"];
 /// Maximum number of stored events in an answer, without and with `--all`.
-const SHOWN: u32 = 30;
-const MOST: u32 = 100;
+const DEFAULT_EVENTS: u32 = 30;
+const MAX_EVENTS: u32 = 100;
 
 pub struct Events;
 
@@ -80,7 +80,7 @@ impl Query for Events {
             let typed = |name| matches.get_one::<String>(name).cloned();
             let since = matches.get_one::<SignedDuration>("since");
             let since = since.and_then(|since| now.checked_sub(*since).ok()).unwrap_or(Timestamp::UNIX_EPOCH);
-            let limit = if matches.get_flag("all") { MOST } else { SHOWN };
+            let limit = if matches.get_flag("all") { MAX_EVENTS } else { DEFAULT_EVENTS };
             let mut events = ledger
                 .cluster_events(&EventSearch {
                     // Events of cluster-scoped objects, such as nodes, have an empty namespace.

@@ -54,7 +54,7 @@ impl Query for ForecastLoad {
         Box::pin(async move {
             let (target, metric) = (typed(matches, "target"), typed(matches, "metric"));
             let horizon = matches.get_one::<Duration>("horizon").copied().unwrap_or_default();
-            look(cluster, namespace, target, metric, horizon, Timestamp::now()).await
+            answer_forecast(cluster, namespace, target, metric, horizon, Timestamp::now()).await
         })
     }
 }
@@ -70,7 +70,7 @@ fn horizon(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| format!("'{text}' is out of range; write 30m to 30d"))
 }
 
-async fn look(
+async fn answer_forecast(
     cluster: &Cluster,
     namespace: Option<&str>,
     typed: &str,
@@ -78,22 +78,22 @@ async fn look(
     horizon: Duration,
     now: Timestamp,
 ) -> Result<Answer> {
-    let (history, object) = past(cluster, namespace, typed, metric, horizon, now).await?;
+    let (history, object) = load_history(cluster, namespace, typed, metric, horizon, now).await?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
     let subject = ForecastSubject {
         metric: metric.to_string(),
         workload: format!("{} {}", text(&object["kind"]), text(&object["metadata"]["name"])),
         place: place(cluster, object["metadata"]["namespace"].as_str()),
         horizon,
-        room: room(&object, metric),
+        total_resources: total_resources(&object, metric),
     };
     // Use another thread, because tens of milliseconds of computing would block async tasks.
     let answer = tokio::task::spawn_blocking(move || subject.answer(history, now)).await;
-    answer.map_err(|_| given_up())
+    answer.map_err(|_| internal_error())
 }
 
 /// Returns the measured load of a workload, and the workload's current object.
-async fn past(
+async fn load_history(
     cluster: &Cluster,
     namespace: Option<&str>,
     typed: &str,
@@ -143,7 +143,7 @@ pub async fn expected(
     if target.namespace.is_none() && target.name != namespace {
         return Err(QueryError::Invalid(format!("{typed} is not in the namespace {namespace}")));
     }
-    let (history, _) = past(cluster, Some(namespace), typed, metric, ahead, now).await?;
+    let (history, _) = load_history(cluster, Some(namespace), typed, metric, ahead, now).await?;
     if !history.warnings.is_empty() {
         return Err(NoForecast::Refused(format!(
             "parts of the history are missing: {}",
@@ -153,15 +153,19 @@ pub async fn expected(
     }
     let newest = history.newest.unwrap_or_default();
     let computed = tokio::task::spawn_blocking(move || history.forecast(ahead, now)).await;
-    let (series, forecast) = computed.map_err(|_| given_up())??;
+    let (series, forecast) = computed.map_err(|_| internal_error())??;
     let values = forecast.quantile(quantile);
-    let highest = (0..values.len()).max_by(|a, b| values[*a].total_cmp(&values[*b]).then(b.cmp(a)));
-    let highest = highest.ok_or_else(given_up)?;
+    let highest = peak_index(values.iter().copied()).ok_or_else(internal_error)?;
     let at = series.time_at(series.values().len() + highest).unwrap_or_default();
     Ok(ForecastValue { value: values[highest], at, newest })
 }
 
-fn given_up() -> QueryError {
+/// Returns the index of the first maximum, or `None` if `values` is empty.
+fn peak_index(values: impl Iterator<Item = f64>) -> Option<usize> {
+    values.enumerate().max_by(|(i, a), (j, b)| a.total_cmp(b).then(j.cmp(i))).map(|(index, _)| index)
+}
+
+fn internal_error() -> QueryError {
     QueryError::Invalid("Petrel failed to compute the forecast; please report this as a bug".into())
 }
 
@@ -170,7 +174,7 @@ struct ForecastSubject {
     workload: String,
     place: String,
     horizon: Duration,
-    room: TotalResources,
+    total_resources: TotalResources,
 }
 
 /// The total requests and limits of all replicas.
@@ -187,7 +191,7 @@ impl TotalResources {
     }
 }
 
-fn room(workload: &Value, metric: &str) -> TotalResources {
+fn total_resources(workload: &Value, metric: &str) -> TotalResources {
     if !matches!(metric, "cpu" | "memory") {
         return TotalResources::default();
     }
@@ -236,9 +240,7 @@ impl ForecastSubject {
         let (near, far) = (forecast.interval(0.8), forecast.interval(0.95));
         let (history, now) = (series.values(), series.values().len());
         let say = |value: f64| amount(&self.metric, value);
-        let Some(peak) = (0..forecast.mean.len())
-            .max_by(|a, b| forecast.mean[*a].total_cmp(&forecast.mean[*b]).then(b.cmp(a)))
-        else {
+        let Some(peak) = peak_index(forecast.mean.iter().copied()) else {
             return self.refusal("the forecast period is empty", warnings);
         };
         let expected = forecast.mean[peak];
@@ -249,7 +251,7 @@ impl ForecastSubject {
             say(near.lower[peak]),
             say(near.upper[peak])
         );
-        if let Some((capacity, what)) = self.room.capacity() {
+        if let Some((capacity, what)) = self.total_resources.capacity() {
             let exceeds = |value: &f64| *value > capacity;
             let at = |step: usize| moment(&series, now + step);
             let crossing = (forecast.mean.iter().position(exceeds), far.upper.iter().position(exceeds));
@@ -276,17 +278,17 @@ impl ForecastSubject {
             ("now".to_string(), say(last)),
             ("peak".to_string(), format!("{}, 95 %: up to {}", say(expected), say(worst))),
         ];
-        let room = [("requests", self.room.requests), ("limits", self.room.limits)];
+        let totals = [("requests", self.total_resources.requests), ("limits", self.total_resources.limits)];
         let said = |value: Option<f64>| value.map_or_else(|| "none".into(), say);
         if matches!(self.metric.as_str(), "cpu" | "memory") {
-            fields.extend(room.map(|(name, value)| (name.to_string(), said(value))));
+            fields.extend(totals.map(|(name, value)| (name.to_string(), said(value))));
         }
         fields.extend(account(&series, &forecast).into_iter().map(|(label, text)| (label.to_string(), text)));
         fields.extend(partial(warnings));
         let plot = Plot {
             title: format!("{} ({})", self.title(), unit(&self.metric)),
             alt: format!("{}: {text}", self.title()),
-            capacity: self.room.capacity().map(|(capacity, _)| capacity),
+            capacity: self.total_resources.capacity().map(|(capacity, _)| capacity),
             proposal: Vec::new(),
             series,
             forecast,
@@ -329,7 +331,7 @@ mod tests {
             workload: "Deployment checkout".into(),
             place: "prod-eu/shop".into(),
             horizon: Duration::from_secs(24 * 3600),
-            room: TotalResources { requests, limits },
+            total_resources: TotalResources { requests, limits },
         }
     }
 
@@ -398,7 +400,7 @@ mod tests {
         let (past, now) = history(14);
         assert!(
             refused(MetricHistory { series: None, newest: None, ..past }, now)
-                .contains("There are no samples: up")
+                .contains("There are no samples for the query up")
         );
         let (past, now) = history(14);
         let later = now + jiff::SignedDuration::from_hours(3);
@@ -430,10 +432,10 @@ mod tests {
                 {"resources": {"requests": {"cpu": "250m", "memory": "64Mi"}, "limits": {"cpu": "1"}}}, second]}}}})
         };
         let both = workload(json!({"resources": {"requests": {"cpu": "0.5"}, "limits": {"cpu": "500m"}}}));
-        assert_eq!(room(&both, "cpu"), TotalResources { requests: Some(3.0), limits: Some(6.0) });
-        assert_eq!(room(&both, "memory"), TotalResources::default());
-        assert_eq!(room(&workload(json!({})), "cpu"), TotalResources::default());
-        assert_eq!(room(&both, "qps"), TotalResources::default());
+        assert_eq!(total_resources(&both, "cpu"), TotalResources { requests: Some(3.0), limits: Some(6.0) });
+        assert_eq!(total_resources(&both, "memory"), TotalResources::default());
+        assert_eq!(total_resources(&workload(json!({})), "cpu"), TotalResources::default());
+        assert_eq!(total_resources(&both, "qps"), TotalResources::default());
     }
 
     #[test]

@@ -14,7 +14,7 @@ use serde_json::Value;
 /// Maximum number of rows in a chat message.
 const ROWS: usize = 100;
 /// Maximum number of objects to read. The answer says how many more there are.
-const READ: u32 = 2_000;
+const MAX_OBJECTS_READ: u32 = 2_000;
 
 pub struct Get;
 
@@ -106,7 +106,11 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
             let object = ObjectRef::new(&what.api_version, &what.kind, namespace, name);
             cluster.table_of(&object).await?
         }
-        None => cluster.table(&what.api_version, &what.kind, namespace, selector.as_deref(), READ).await?,
+        None => {
+            cluster
+                .table(&what.api_version, &what.kind, namespace, selector.as_deref(), MAX_OBJECTS_READ)
+                .await?
+        }
     };
     let mut table = Table::read(&what.kind, &table, what.namespaced && namespace.is_none());
     let count = table.rows.len();
@@ -121,7 +125,7 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
             0 => Some(format!("no {} here", what.plural)),
             _ if count > ROWS => Some(format!(
                 "{ROWS} of {count}{} shown; narrow it with -l",
-                if count >= READ as usize { " or more" } else { "" }
+                if count >= MAX_OBJECTS_READ as usize { " or more" } else { "" }
             )),
             _ => None,
         },

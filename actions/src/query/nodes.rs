@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-const READ: u32 = 20_000;
+const MAX_OBJECTS_READ: u32 = 20_000;
 /// Petrel computes the growth from this much history.
 const BACK: Duration = Duration::from_secs(28 * 86_400);
 const STEP: Duration = Duration::from_secs(3600);
@@ -64,7 +64,7 @@ pub(crate) struct NodesNeeded {
 }
 
 async fn nodes_and_pods(cluster: &Cluster) -> Result<(Vec<Value>, Vec<Value>), ClusterError> {
-    let all = |kind| cluster.list("v1", kind, None, None, None, READ);
+    let all = |kind| cluster.list("v1", kind, None, None, None, MAX_OBJECTS_READ);
     try_join(all("Node"), all("Pod")).await
 }
 
@@ -113,7 +113,7 @@ pub async fn pools_that_run_out(
 }
 
 pub(crate) async fn nodes_of_pool(cluster: &Cluster, name: &str) -> Result<Vec<String>, ClusterError> {
-    let nodes = cluster.list("v1", "Node", None, None, None, READ).await?;
+    let nodes = cluster.list("v1", "Node", None, None, None, MAX_OBJECTS_READ).await?;
     let pool = pools(&nodes, &[]).into_iter().find(|pool| pool.name == name);
     Ok(pool.map(|pool| pool.names).unwrap_or_default())
 }
@@ -121,8 +121,9 @@ pub(crate) async fn nodes_of_pool(cluster: &Cluster, name: &str) -> Result<Vec<S
 /// Returns the MachineDeployment of each node, as a target such as `md/workers -n capi`.
 /// The second value explains why some nodes may be missing.
 async fn deployments(cluster: &Cluster) -> Result<(BTreeMap<String, String>, Option<String>), ClusterError> {
-    let Readable { items: machines, unknown } =
-        cluster.list_readable("Machines", "cluster.x-k8s.io/v1beta2", "Machine", None, READ).await?;
+    let Readable { items: machines, unknown } = cluster
+        .list_readable("Machines", "cluster.x-k8s.io/v1beta2", "Machine", None, MAX_OBJECTS_READ)
+        .await?;
     let of = |machine: &Value| {
         let node = machine["status"]["nodeRef"]["name"].as_str()?.to_string();
         let name = machine["metadata"]["labels"]["cluster.x-k8s.io/deployment-name"].as_str()?;
@@ -199,7 +200,7 @@ struct PoolForecast<'a> {
     pool: &'a Pool,
     /// The growth of requested cpu and requested memory.
     growth: [Option<Growth>; 2],
-    /// The nodes for the current pods and for the expected pods, both with spare nodes.
+    /// Number of nodes needed now and at the forecast load, including spares.
     needed: (u32, u32),
     misfits: u32,
 }

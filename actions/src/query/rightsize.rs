@@ -17,7 +17,7 @@ use std::time::Duration;
 const BACK: Duration = Duration::from_secs(8 * 86_400);
 const STEP: Duration = Duration::from_secs(300);
 /// The minimum requests that Petrel recommends.
-const LEAST: [(Resource, f64); 2] = [(Resource::Cpu, 0.01), (Resource::Memory, 16.0 * 1_048_576.0)];
+const MIN_REQUESTS: [(Resource, f64); 2] = [(Resource::Cpu, 0.01), (Resource::Memory, 16.0 * 1_048_576.0)];
 
 pub struct Rightsize;
 
@@ -129,7 +129,7 @@ fn row(
             seen.out_of_memory(stands.1.unwrap_or(0.0), age);
         }
     }
-    let least = LEAST.iter().find(|(known, _)| *known == resource).map_or(0.0, |(_, least)| *least);
+    let least = MIN_REQUESTS.iter().find(|(known, _)| *known == resource).map_or(0.0, |(_, least)| *least);
     let advice = advise(&seen, stands, least);
     ResourceRow { container: own.to_string(), resource, now: stands, samples: seen.samples(), advice }
 }

@@ -6,7 +6,7 @@ use crate::cluster::is_dns_subdomain;
 use crate::objects::{Requirement, Selector};
 
 /// Maximum length of a selector in characters.
-const LONGEST: usize = 500;
+const MAX_SELECTOR_BYTES: usize = 500;
 
 /// Returns the selector of a command with `-l`.
 pub fn given(matches: &clap::ArgMatches) -> Result<Option<String>, QueryError> {
@@ -17,8 +17,8 @@ pub fn given(matches: &clap::ArgMatches) -> Result<Option<String>, QueryError> {
 /// Parses a selector such as `app=checkout,tier!=web,env in (a,b),!canary,team`.
 /// The error quotes the wrong part of the selector.
 pub fn parse(text: &str) -> Result<Selector, String> {
-    if text.len() > LONGEST {
-        return Err(format!("the selector is longer than {LONGEST} characters"));
+    if text.len() > MAX_SELECTOR_BYTES {
+        return Err(format!("the selector is longer than {MAX_SELECTOR_BYTES} characters"));
     }
     split(text)?.into_iter().map(requirement).collect::<Result<_, _>>().map(Selector)
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 /// Maximum number of rows in a chat message.
 const ROWS: usize = 50;
-const READ: u32 = 5_000;
+const MAX_OBJECTS_READ: u32 = 5_000;
 
 pub struct Top;
 
@@ -64,7 +64,7 @@ async fn metrics(
     namespace: Option<&str>,
     labels: Option<&str>,
 ) -> Result<Vec<Value>> {
-    match cluster.list("metrics.k8s.io/v1beta1", kind, namespace, labels, None, READ).await {
+    match cluster.list("metrics.k8s.io/v1beta1", kind, namespace, labels, None, MAX_OBJECTS_READ).await {
         Err(ClusterError::NotFound { .. }) => Err(QueryError::Invalid(format!(
             "metrics are not installed in {}; install metrics-server there to use top",
             cluster.name()
@@ -117,7 +117,7 @@ async fn pods(cluster: &Cluster, namespace: Option<&str>, labels: Option<&str>) 
 
 async fn nodes(cluster: &Cluster, labels: Option<&str>) -> Result<Answer> {
     let metrics = metrics(cluster, "NodeMetrics", None, labels).await?;
-    let nodes = cluster.list("v1", "Node", None, labels, None, READ).await?;
+    let nodes = cluster.list("v1", "Node", None, labels, None, MAX_OBJECTS_READ).await?;
     let mut rows: Vec<(Quantity, Vec<String>)> = metrics
         .iter()
         .map(|metric| {

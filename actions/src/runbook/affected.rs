@@ -9,7 +9,7 @@ use ledger::ObjectRef;
 use serde_json::Value;
 
 /// Maximum number of pods that Petrel reads in a namespace.
-const MOST: u32 = 5_000;
+const MAX_PODS: u32 = 5_000;
 
 impl Planner<'_> {
     /// Counts the pods that a `set` step affects.
@@ -73,7 +73,7 @@ impl Planner<'_> {
         if !self.impact.owned.contains_key(&pod.namespace) {
             let namespace = pod.namespace.as_deref();
             let listed =
-                self.scope.context.cluster.list_readable("pods", "v1", "Pod", namespace, MOST).await?;
+                self.scope.context.cluster.list_readable("pods", "v1", "Pod", namespace, MAX_PODS).await?;
             self.blast.notes.extend(listed.unknown);
             let live = listed.items.iter().filter(|pod| is_live(pod));
             let owned = live.filter_map(|pod| Some((owner(pod)?, text(pod, "/metadata/uid")))).collect();

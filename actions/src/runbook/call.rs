@@ -178,7 +178,7 @@ impl Planner<'_> {
         if let Some(namespace) = &object.namespace {
             body["metadata"]["namespace"] = namespace.as_str().into();
         }
-        if self.can_try && !has_placeholder(&body) {
+        if self.can_dry_run && !has_placeholder(&body) {
             match self.scope.context.cluster.create(&object, &body, true).await {
                 // A missing namespace is no error here, because an earlier step creates it.
                 Ok(_) | Err(ClusterError::NotFound { .. }) => {}
@@ -296,7 +296,7 @@ impl Planner<'_> {
         if !plan.verify.conditions.is_empty() {
             let (conditions, within_s) = (plan.verify.conditions, plan.verify.within_s);
             planned.push(PlannedStep::new(Step::Wait { conditions, within_s }));
-            self.can_try = false;
+            self.can_dry_run = false;
         }
         Ok(planned)
     }

@@ -10,6 +10,7 @@ use super::{Precondition, Runbook, Statement, change};
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, chosen, counted};
 use crate::cluster::{ClusterError, Verb};
 use crate::objects::text;
+use crate::words::cut;
 use futures::future::BoxFuture;
 use ledger::{
     Blast, Condition, Flow, Formula, ObjectRef, Plan, Step, Target, UndoWhen, Verify, has_placeholder,
@@ -42,7 +43,7 @@ pub struct Planner<'a> {
     /// True if the API server can test the next change with a dry run.
     /// After a wait, the state of the cluster is unknown.
     /// In a `for each`, only the changes of the first item are tested.
-    pub can_try: bool,
+    pub can_dry_run: bool,
     pub blast: Blast,
     pub impact: Impact,
     /// Names of the step results that later steps can use.
@@ -55,7 +56,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         runbook,
         scope: VariableScope::new(context),
         drafts: BTreeMap::new(),
-        can_try: true,
+        can_dry_run: true,
         blast: Blast::default(),
         impact: Impact::default(),
         answers: BTreeSet::new(),
@@ -115,13 +116,6 @@ fn summary(about: &str, target: &str, choices: &str) -> String {
     let choices = if choices.is_empty() { String::new() } else { format!(" ({choices})") };
     // Shorten the description first, so that the summary always shows the target.
     cut(&format!("{}: {target}{choices}", cut(about, 72)), 100)
-}
-
-fn cut(text: &str, longest: usize) -> String {
-    match text.chars().count() <= longest {
-        true => text.to_string(),
-        false => text.chars().take(longest - 1).chain(['…']).collect(),
-    }
 }
 
 impl Planner<'_> {
@@ -201,7 +195,7 @@ impl Planner<'_> {
                         };
                         let condition = Condition::Live { until, fails, show };
                         planned.push(PlannedStep::new(wait(condition, self.seconds(time).await?)));
-                        self.can_try = false;
+                        self.can_dry_run = false;
                     }
                     Statement::Approve { groups, within, show } => {
                         let show = match show {
@@ -214,7 +208,7 @@ impl Planner<'_> {
                         let within_s = self.seconds(within).await?;
                         let groups = groups.clone();
                         planned.push(PlannedStep::new(Step::Approve { groups, show, within_s }));
-                        self.can_try = false;
+                        self.can_dry_run = false;
                     }
                     Statement::NoUndo => planned.push(PlannedStep::new(Step::NoUndo)),
                     Statement::If(condition, steps) => {
@@ -245,9 +239,9 @@ impl Planner<'_> {
     async fn on_stop(&mut self, when: &Option<Formula>, steps: &[Statement]) -> Result<Option<PlannedStep>> {
         let when = self.fold(when).await?;
         let drafts = self.drafts.clone();
-        let can_try = std::mem::replace(&mut self.can_try, false);
+        let can_dry_run = std::mem::replace(&mut self.can_dry_run, false);
         let planned = self.walk(steps).await?;
-        (self.drafts, self.can_try) = (drafts, can_try);
+        (self.drafts, self.can_dry_run) = (drafts, can_dry_run);
         let diff = planned.iter().map(|one| one.diff.as_str()).collect();
         let steps: Vec<Step> = planned.into_iter().map(|one| one.step).collect();
         self.check_cleanup(&steps).await?;
@@ -314,7 +308,7 @@ impl Planner<'_> {
                     }
                 }
                 lists.push(steps.into_iter());
-                self.can_try = false;
+                self.can_dry_run = false;
             }
             loop {
                 // Collect the next step of each item.
@@ -352,7 +346,7 @@ impl Planner<'_> {
         }
         let named = ObjectRef { uid: None, ..object.clone() };
         // Accept a missing object after a wait, because it may exist by then.
-        if value.is_null() && self.can_try && !self.drafts.contains_key(&named) {
+        if value.is_null() && self.can_dry_run && !self.drafts.contains_key(&named) {
             return Err(PlanError::Invalid(format!("{} {} does not exist", object.kind, object.name)));
         }
         let draft = self.drafts.entry(named).or_insert_with(|| ExpectedObject {
@@ -360,7 +354,7 @@ impl Planner<'_> {
             is_new: false,
             changes: Vec::new(),
         });
-        let can_try = self.can_try && draft.changes.is_empty() && !draft.is_new;
+        let can_dry_run = self.can_dry_run && draft.changes.is_empty() && !draft.is_new;
         let mut changes = Vec::new();
         for (path, keys, new) in wanted {
             let change = FieldChange::apply(&mut draft.now, &keys, new);
@@ -373,17 +367,19 @@ impl Planner<'_> {
             changes.push(change);
         }
         let (is_new, seen) = (draft.is_new, draft.now.clone());
-        let steps = change::steps(&object, &changes.iter().collect::<Vec<_>>(), false);
+        let is_undo = false;
+        let steps = change::steps(&object, &changes.iter().collect::<Vec<_>>(), is_undo);
         let steps = steps.map_err(PlanError::Invalid)?;
         if !is_new {
             self.count_changed(&object, &seen, &changes).await?;
         }
         for step in &steps {
             if let Step::Patch { object, kind, body } = step
-                && can_try
+                && can_dry_run
                 && !has_placeholder(body)
             {
-                self.scope.context.cluster.patch(object, *kind, body, true).await?;
+                let dry_run = true;
+                self.scope.context.cluster.patch(object, *kind, body, dry_run).await?;
             }
         }
         let mut planned: Vec<PlannedStep> = steps.into_iter().map(PlannedStep::new).collect();

@@ -99,8 +99,11 @@ pub fn assemble(planned: Vec<PlannedStep>, target: &Target) -> Result<Assembled,
         }
         steps.push(one.step);
     }
-    let facts =
-        vec![("Steps".into(), steps.len().to_string()), ("Takes at most".into(), duration(longest(&steps)))];
+    let mut facts = vec![("Steps".into(), steps.len().to_string())];
+    let seconds = longest(&steps);
+    if seconds > 0 {
+        facts.push(("Takes at most".into(), duration(seconds)));
+    }
     let prior = if prior.is_empty() { Value::Null } else { Value::Object(prior) };
     Ok(Assembled { steps, diff, undo, prior, items, facts })
 }

@@ -23,17 +23,6 @@ impl Attempt<'_> {
             let resolved = self.with_answers(step);
             let step = resolved.as_deref().unwrap_or(step);
             let taken = match record.as_ref().map(|record| record.state) {
-                Some(StepState::Done | StepState::Skipped)
-                    if matches!(step, Step::Approve { .. }) && !self.is_approved(index) =>
-                {
-                    tracing::error!(step = index, "the database has an approval that Petrel did not sign");
-                    let so_far = messages::so_far(plan, &self.records);
-                    return Err(Exit::Ended(Ended::Failed(format!(
-                        "somebody wrote the approval of step {} directly into the database: {so_far}. {}",
-                        index + 1,
-                        messages::put_back(plan)
-                    ))));
-                }
                 Some(StepState::Done | StepState::Skipped) => continue,
                 // The state is `Intended` if a worker crashed while it skipped the step.
                 None | Some(StepState::Intended) if item_failed(&plan.flow, &self.records, index) => {
@@ -69,6 +58,19 @@ impl Attempt<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Returns true if the records show that [`Attempt::act`] has come to the end of the plan.
+    pub fn has_acted(&self) -> bool {
+        (0..self.plan().steps.len() as u32).all(|index| {
+            match self.record(Phase::Act, index).map(|record| record.state) {
+                Some(StepState::Done | StepState::Skipped) => true,
+                Some(StepState::Failed | StepState::Unknown) => {
+                    may_fail(&self.plan().flow, &self.records, index)
+                }
+                Some(StepState::Intended) | None => false,
+            }
+        })
     }
 
     /// Decides how the run continues after a step that failed or was cancelled.

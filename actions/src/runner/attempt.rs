@@ -61,7 +61,7 @@ pub(super) enum StepResult {
 
 impl StepResult {
     /// Returns why the step did not succeed, or `None` if it did.
-    pub fn trouble(self) -> Option<String> {
+    pub fn failure_reason(self) -> Option<String> {
         match self {
             StepResult::Done => None,
             StepResult::Failed(why)
@@ -166,8 +166,18 @@ impl<'a> Attempt<'a> {
     /// Acts, verifies and undoes. An error is an early exit, for example after a lost lease.
     async fn phases(&mut self) -> Result<Exit> {
         let run = &self.claim.run;
+        // The records of steps are signed, and the phase is not (G10).
+        if !matches!(run.phase, Phase::Act | Phase::Undo) && !self.has_acted() {
+            let so_far = messages::so_far(self.plan(), &self.records);
+            return Ok(Exit::Ended(Ended::Failed(format!(
+                "somebody changed this run directly in the database. {so_far}"
+            ))));
+        }
+        if self.plan().steps.is_empty() {
+            Box::pin(self.before_result()).await?;
+        }
         if run.phase == Phase::Verify && run.verified {
-            return self.second_look().await;
+            return self.verify_again().await;
         }
         let because = match run.phase {
             Phase::Act => Box::pin(self.act()).await?,
@@ -236,7 +246,8 @@ impl<'a> Attempt<'a> {
     /// Returns true if another step of this run has tried to change something.
     pub fn has_tried_a_change(&self, except: u32) -> bool {
         self.records.iter().any(|record| {
-            (record.phase, record.index == except) == (Phase::Act, false)
+            record.phase == Phase::Act
+                && record.index != except
                 && record.state != StepState::Skipped
                 && self.plan().steps.get(record.index as usize).is_some_and(Step::is_change)
         })

@@ -278,7 +278,7 @@ fn deployment(seen: &Value, written: Option<LastWrites<'_>>) -> Holding {
     match exceeded_deadline(seen).filter(|exceeded| is_of_our_rollout(exceeded, seen, written)) {
         Some(exceeded) => Fails(format!(
             "the rollout exceeded its progress deadline: {}",
-            text(exceeded, "/message").unwrap_or("no message")
+            text(exceeded, "/message").unwrap_or("no message").trim_end_matches('.')
         )),
         None => Waiting(missing),
     }

@@ -94,9 +94,6 @@ pub(super) struct StepOutcome {
     /// The answer of a service, without secrets, if a later step needs it.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub answer: Option<Value>,
-    /// A signature that proves that people gave an approval.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub signature: Option<String>,
     /// True if people denied an approval.
     #[serde(skip_serializing_if = "std::ops::Not::not", default)]
     pub is_denied: bool,

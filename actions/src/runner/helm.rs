@@ -14,6 +14,7 @@ use http::{Method, StatusCode};
 use jiff::Timestamp;
 use ledger::{ObjectRef, Phase, Step};
 use serde_json::Value;
+use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 /// What the history of a release shows about a step.
@@ -100,15 +101,19 @@ impl Attempt<'_> {
                 Ok(account) => account,
                 Err(error) => return Ok(StepResult::Failed(error.to_string())),
             };
-            let hold = self.hold;
+            let (hold, plurals) = (self.hold, plurals(&self.cluster, objects).await);
             let may = |method: &Method, path: &str, body: &[u8]| match hold.ours() {
                 Err(_) => Err(StatusCode::SERVICE_UNAVAILABLE),
                 // Report the object as gone, so that `helm` continues. It also deletes objects that
                 // were gone before the plan.
-                Ok(_) if *method == Method::DELETE && !is_approved(release, deletes, path, body) => {
+                Ok(_)
+                    if *method == Method::DELETE && !is_approved(release, deletes, &plurals, path, body) =>
+                {
                     Err(StatusCode::NOT_FOUND)
                 }
-                Ok(_) if *method == Method::GET || is_approved(release, objects, path, body) => Ok(()),
+                Ok(_) if *method == Method::GET || is_approved(release, objects, &plurals, path, body) => {
+                    Ok(())
+                }
                 Ok(_) => Err(StatusCode::FORBIDDEN),
             };
             let knows = |content: &Release| is_known(&self.plan().steps, content);
@@ -179,9 +184,30 @@ fn look(command: &[String], key: &str, revision: u32, newest: Option<&(Revision,
     }
 }
 
+/// The names of kinds in API paths, by API version and kind.
+type Plurals = BTreeMap<(String, String), String>;
+
+/// Leaves out kinds that the cluster does not have yet, because the release defines them.
+async fn plurals(cluster: &Cluster, objects: &[ObjectRef]) -> Plurals {
+    let mut plurals = Plurals::new();
+    // The first object is the release itself.
+    for ObjectRef { api_version, kind, .. } in objects.iter().skip(1) {
+        if let Ok(served) = cluster.served(api_version, kind).await {
+            plurals.insert((api_version.clone(), kind.clone()), served.plural);
+        }
+    }
+    plurals
+}
+
 /// Returns true if a call changes an object of the plan, or the history of the release.
 /// This also stops objects that `helm` finds in a manifest, but Petrel has overlooked.
-fn is_approved(release: &ObjectRef, objects: &[ObjectRef], path: &str, body: &[u8]) -> bool {
+fn is_approved(
+    release: &ObjectRef,
+    objects: &[ObjectRef],
+    plurals: &Plurals,
+    path: &str,
+    body: &[u8],
+) -> bool {
     let path: Vec<&str> = path.split('?').next().unwrap_or_default().trim_matches('/').split('/').collect();
     let (version, rest) = match path.as_slice() {
         ["api", version, rest @ ..] => (version.to_string(), rest),
@@ -211,6 +237,7 @@ fn is_approved(release: &ObjectRef, objects: &[ObjectRef], path: &str, body: &[u
     objects.iter().any(|object| {
         (object.api_version.as_str(), object.name.as_str()) == (&version, name)
             && kind.is_none_or(|kind| object.kind == kind)
+            && plurals.get(&(object.api_version.clone(), object.kind.clone())).is_none_or(|own| own == plural)
             && (object.namespace.as_deref() == namespace || is_own && namespace.is_none())
     })
 }
@@ -239,6 +266,7 @@ mod tests {
             ObjectRef::new("v1", "Namespace", None, "tools"),
             ObjectRef::new("example.org/v1", "Shop", Some("shop"), "main"),
         ];
+        let plurals = Plurals::from([(("apps/v1".into(), "Deployment".into()), "deployments".into())]);
         let new = |kind: &str, name: &str| json!({"kind": kind, "metadata": {"name": name}}).to_string();
         let (rbac, delete) = ("/apis/rbac.authorization.k8s.io/v1", r#"{"kind": "DeleteOptions"}"#);
         for (path, body, expected) in [
@@ -249,6 +277,7 @@ mod tests {
             ("/apis/apps/v1/namespaces/shop/deployments", &new("Deployment", "web"), true),
             ("/apis/apps/v1/namespaces/shop/deployments/web", delete, true),
             ("/apis/apps/v1/namespaces/shop/deployments/cart", delete, false),
+            ("/apis/apps/v1/namespaces/shop/statefulsets/web", delete, false),
             ("/apis/apps/v1/namespaces/shop/daemonsets", &new("DaemonSet", "web"), false),
             ("/apis/apps/v1/namespaces/prod/deployments/web", "{}", false),
             ("/api/v1/namespaces/tools", "{}", true),
@@ -259,7 +288,11 @@ mod tests {
             (&format!("{rbac}/clusterrolebindings/web"), &new("ClusterRoleBinding", "web"), false),
             ("/version", "", false),
         ] {
-            assert_eq!(is_approved(&objects[0], &objects, path, body.as_bytes()), expected, "{path} {body}");
+            assert_eq!(
+                is_approved(&objects[0], &objects, &plurals, path, body.as_bytes()),
+                expected,
+                "{path} {body}"
+            );
         }
     }
 

@@ -92,7 +92,7 @@ impl RunLease {
                         }
                         break;
                     }
-                    Ok(Err(error)) if error.is_passing() => {
+                    Ok(Err(error)) if error.is_transient() => {
                         tracing::warn!(%error, "cannot keep the lease; trying again");
                         sleep(delays.next()).await;
                     }
@@ -145,7 +145,7 @@ impl RunLease {
         loop {
             match write().await {
                 Ok(value) => return Ok(value),
-                Err(error) if error.is_passing() => {
+                Err(error) if error.is_transient() => {
                     tracing::warn!(%error, "cannot write to the database; trying again");
                     self.ours()?;
                     sleep(delays.next()).await;

@@ -4,12 +4,12 @@ use ledger::{Ledger, Ticker};
 use std::{collections::HashSet, time::Duration};
 use tokio_util::sync::CancellationToken;
 
-const EVERY: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Logs each missing key once. Another replica may have it and execute the runs.
 pub(super) async fn report_missing(ledger: Ledger, stop: CancellationToken) {
     let mut reported = HashSet::new();
-    let mut ticker = Ticker::new(EVERY, &stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &stop);
     while ticker.next().await {
         match ledger.missing_keys().await {
             Ok(missing) => {

@@ -8,7 +8,7 @@ use ledger::{Actor, GivenChoice, ObjectRef, Phase, Plan, Step, StepRecord, StepS
 /// The reason to undo a temporary change at its planned end.
 pub(super) const TIME_IS_OVER: &str = "the time of the temporary change is over";
 /// Maximum number of changes that a message lists. It only counts the changes of longer plans.
-const LISTED: usize = 10;
+const MAX_LISTED_CHANGES: usize = 10;
 
 /// Returns which changes were done: `step 1 of 2 (change Deployment checkout) was done and stays`.
 pub(super) fn so_far(plan: &Plan, records: &[StepRecord]) -> String {
@@ -28,7 +28,7 @@ fn done_of(steps: &[Step], target: &Target, phase: Phase, records: &[StepRecord]
     if done + unknown == 0 {
         return "nothing was done".to_string();
     }
-    if changes.len() > LISTED {
+    if changes.len() > MAX_LISTED_CHANGES {
         let unknown = if unknown > 0 { format!("; {unknown} may have been done") } else { String::new() };
         return format!("{done} of {} changes were done and stay{unknown}", changes.len());
     }

@@ -193,7 +193,7 @@ impl<'a> Attempt<'a> {
                 Err(CallError::NotSent(why) | CallError::Failed(why)) => StepResult::Failed(why),
             };
             is_unknown |= matches!(taken, StepResult::Unknown(_));
-            failures.extend(taken.clone().trouble());
+            failures.extend(taken.clone().failure_reason());
             self.store_result(Phase::Act, next, &taken, StepOutcome { output, ..StepOutcome::default() })
                 .await?;
             if next == index {
@@ -284,12 +284,12 @@ async fn output(
 /// Returns a summary of failures:
 /// `2 of 40 commands failed: worker-7: no connection; worker-9: ...`.
 fn in_words(all: usize, failures: &[String]) -> String {
-    const LISTED: usize = 5;
-    let list = failures.iter().take(LISTED).cloned().collect::<Vec<_>>().join("; ");
+    const MAX_LISTED_FAILURES: usize = 5;
+    let list = failures.iter().take(MAX_LISTED_FAILURES).cloned().collect::<Vec<_>>().join("; ");
     match failures.len() {
         1 if all == 1 => list,
-        count if count > LISTED => {
-            format!("{count} of {all} commands failed: {list}; and {} more", count - LISTED)
+        count if count > MAX_LISTED_FAILURES => {
+            format!("{count} of {all} commands failed: {list}; and {} more", count - MAX_LISTED_FAILURES)
         }
         count => format!("{count} of {all} commands failed: {list}"),
     }

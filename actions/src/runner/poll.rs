@@ -17,14 +17,14 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of runs that are checked at the same time, for each cluster.
 const AT_ONCE: usize = 16;
 
 /// Interrupts waiting runs whose targets a break-glass request needs.
 /// This loop is separate, because emergencies must not wait for slow clusters.
 pub(super) async fn leave_targets(runner: Arc<Runner>, stop: CancellationToken) {
-    let mut ticker = Ticker::new(EVERY, &stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &stop);
     while ticker.next().await {
         if let Err(error) = runner.ledger.leave_targets(Timestamp::now()).await {
             tracing::warn!(%error, "cannot interrupt waiting runs for break-glass requests; trying again");
@@ -35,7 +35,7 @@ pub(super) async fn leave_targets(runner: Arc<Runner>, stop: CancellationToken) 
 /// Wakes waiting runs that can continue. All replicas share this work.
 /// A slow cluster delays only the runs that wait for it.
 pub(super) async fn wake(runner: Arc<Runner>, stop: CancellationToken) {
-    let mut ticker = Ticker::new(EVERY, &stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &stop);
     let mut places: HashMap<String, Arc<Semaphore>> = HashMap::new();
     let (mut checks, mut in_progress) = (FuturesUnordered::new(), HashSet::new());
     loop {

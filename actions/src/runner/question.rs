@@ -17,9 +17,6 @@ use std::collections::BTreeSet;
 /// If nobody decides about a failed step in this time, the run ends.
 pub(super) const PEOPLE_DECIDE_WITHIN: SignedDuration = SignedDuration::from_hours(24);
 
-/// The label of the signature of an approval.
-const APPROVED: &str = "approved step";
-
 /// The parameters of a step that asks for approval.
 pub(super) struct ApprovalStep<'a> {
     pub groups: &'a [String],
@@ -120,19 +117,6 @@ impl Attempt<'_> {
         let mut reads = BTreeSet::new();
         placeholders(value, &mut reads);
         with_values(value, live::read(&cluster, reads).await)
-    }
-
-    pub fn sign_approval(&self, index: u32) -> String {
-        self.runner.ledger.keys().sign(APPROVED, &(self.claim.run.id, index))
-    }
-
-    /// Returns true if people gave the approval that the record of this step reports.
-    /// Checks the signature, because the record could have been written by hand (G10).
-    pub fn is_approved(&self, index: u32) -> bool {
-        let record = self.record(Phase::Act, index);
-        let signature = record.and_then(|record| record.outcome.as_ref()?.get("signature")?.as_str());
-        let keys = self.runner.ledger.keys();
-        signature.is_some_and(|signature| keys.verify(APPROVED, &(self.claim.run.id, index), signature))
     }
 
     /// Returns who may approve.

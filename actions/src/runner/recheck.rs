@@ -87,6 +87,19 @@ impl Attempt<'_> {
         }
     }
 
+    /// Checks expiry, freezes and caps for a plan without steps, whose result is its only effect.
+    pub async fn before_result(&self) -> Result<()> {
+        let now = Timestamp::now();
+        if now >= self.claim.start_by {
+            return Err(Exit::Ended(Ended::Failed(messages::nothing_done(
+                messages::EXPIRED,
+                messages::REQUEST_AGAIN,
+            ))));
+        }
+        self.ask_compliance().await?;
+        self.postpone(now).await
+    }
+
     /// Shows a line on the card. An empty line removes it.
     async fn show_progress(&self, line: &str) -> Result<()> {
         self.hold.write(|| self.runner.ledger.progress(self.hold.fence(), line, Timestamp::now())).await

@@ -103,7 +103,7 @@ impl Attempt<'_> {
         };
         Ok(match taken {
             StepResult::Unknown(why) => Undone::Undecided(why),
-            taken => taken.trouble().map_or(Undone::Done, Undone::Refused),
+            taken => taken.failure_reason().map_or(Undone::Done, Undone::Refused),
         })
     }
 

@@ -115,7 +115,7 @@ impl Attempt<'_> {
             step if is_begun => Box::pin(self.rescue(Phase::Stop, index, step)).await?,
             step => Box::pin(self.clean_up_object(index, step)).await?,
         };
-        Ok(taken.trouble())
+        Ok(taken.failure_reason())
     }
 
     async fn clean_up_object(&mut self, index: u32, step: &Step) -> Result<StepResult> {

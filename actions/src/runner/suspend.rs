@@ -90,7 +90,7 @@ impl Attempt<'_> {
     }
 
     /// Checks whether the change still exists after the next sync. Returns the result of the run.
-    pub async fn second_look(&self) -> Result<Exit> {
+    pub async fn verify_again(&self) -> Result<Exit> {
         for step in &self.plan().steps {
             let Some(object) = step.object() else { continue };
             let ended = match self.read(step).await? {

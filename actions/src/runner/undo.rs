@@ -120,7 +120,8 @@ impl Attempt<'_> {
             // An earlier worker crashed after it stored the outcome, and before the run ended.
             Some(StepState::Failed) => StepResult::Failed(recorded_why(record)),
             Some(StepState::Unknown) => StepResult::Unknown(recorded_why(record)),
-            // Resume a paused tool, even if others have changed something.
+            // Undo steps that use outside tools skip the check below for changes by others.
+            // For example, a suspended GitOps tool must always resume.
             None if step.is_outside() => {
                 self.begin_undo(because, begun).await?;
                 self.intend_outside(Phase::Undo, index).await?;
@@ -164,7 +165,7 @@ impl Attempt<'_> {
         };
         Ok(match taken {
             StepResult::Unknown(why) => Undone::Unknown(why),
-            taken => taken.trouble().map_or(Undone::Done, Undone::Refused),
+            taken => taken.failure_reason().map_or(Undone::Done, Undone::Refused),
         })
     }
 

@@ -49,16 +49,14 @@ impl Attempt<'_> {
             StepResult::Cancelled(_) if is_in_effect => StepResult::Done,
             taken => taken,
         };
-        let is_approval = taken == StepResult::Done && matches!(step, Step::Approve { .. });
-        let signature = is_approval.then(|| self.sign_approval(index));
-        let done = StepOutcome { why: note, signature, ..StepOutcome::default() };
+        let done = StepOutcome { why: note, ..StepOutcome::default() };
         self.store_result(Phase::Act, index, &taken, done).await?;
         Ok(taken)
     }
 
     /// Waits until the conditions hold or fail.
-    /// After a few seconds, a wait for the live state returns the run to the queue.
-    /// The poller wakes it later.
+    /// If all conditions are about live objects, this worker waits only a few seconds.
+    /// It then returns the run to the queue, and the poller resumes the run later.
     async fn wait(
         &self,
         index: u32,

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to check runs whose wait is not over. A freeze can end early if its condition changes.
 const ALL_EVERY: Duration = Duration::from_secs(60);
 /// How often a started run asks the policy again whether a freeze still holds.
@@ -32,7 +32,7 @@ impl Attempt<'_> {
             Ok(Start::After(wait)) => wait,
             Ok(Start::Below(limits)) => {
                 match self.hold.write(|| ledger.limit_reached_before(self.claim, &limits)).await? {
-                    Some(full) => room(&full),
+                    Some(full) => wait_for_limit(&full),
                     None => return Ok(()),
                 }
             }
@@ -73,7 +73,7 @@ impl Attempt<'_> {
 /// Releases waiting runs that may start, and updates what the others wait for.
 /// A freeze that is removed from the policy file ends at once.
 pub(super) async fn release(runner: Arc<Runner>, stop: CancellationToken) {
-    let mut ticker = Ticker::new(EVERY, &stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &stop);
     // The version of the policy, and the time when all waiting runs were last checked.
     let mut checked: Option<(String, Instant)> = None;
     while ticker.next().await {
@@ -112,7 +112,7 @@ async fn reconsider(
     let mut start = start.unwrap_or_else(|_| Start::Below(Vec::new()));
     if let Start::Below(_) = start {
         match runner.ledger.reconsider(request.id, &start, now).await? {
-            Some(full) => start = Start::After(room(&full)),
+            Some(full) => start = Start::After(wait_for_limit(&full)),
             None => return Ok(()),
         }
     }
@@ -125,7 +125,7 @@ async fn reconsider(
 }
 
 /// Returns a wait until fewer requests are running than a cap allows.
-fn room(full: &LimitReached) -> Wait {
+fn wait_for_limit(full: &LimitReached) -> Wait {
     let (cap, at_once) = (&full.limit.cap, full.limit.at_once);
     Wait {
         until: format!("fewer than {at_once} requests are running, because of the cap \"{cap}\""),

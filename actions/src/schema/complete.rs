@@ -5,11 +5,11 @@ use super::{FieldLookup, Schema, SchemasByVersion, scalar};
 use serde::Serialize;
 
 /// Maximum number of suggestions.
-const MOST: usize = 60;
+const MAX_SUGGESTIONS: usize = 60;
 /// Maximum length of a help text in characters.
-const LONGEST: usize = 120;
+const MAX_HELP_CHARS: usize = 120;
 /// Maximum number of nested lists that one line can begin. More would take too long to parse.
-const DEEPEST: usize = 50;
+const MAX_LIST_DEPTH: usize = 50;
 
 /// A suggestion for the cursor position.
 #[derive(Debug, PartialEq, Serialize)]
@@ -68,7 +68,7 @@ pub fn complete(
     let typed = cursor.typed.to_lowercase();
     choices.retain(|choice| choice.word.to_lowercase().contains(&typed) && choice.text != cursor.typed);
     choices.sort_by_key(|choice| !choice.word.to_lowercase().starts_with(&typed));
-    choices.truncate(MOST);
+    choices.truncate(MAX_SUGGESTIONS);
     choices
 }
 
@@ -88,7 +88,7 @@ fn values(schema: Schema<'_>) -> Vec<&str> {
 /// Returns the first sentence of a description.
 fn brief(help: &str) -> String {
     let first = help.lines().next().and_then(|line| line.split(". ").next()).unwrap_or_default();
-    first.trim_end_matches('.').chars().take(LONGEST).collect()
+    first.trim_end_matches('.').chars().take(MAX_HELP_CHARS).collect()
 }
 
 /// The position of the cursor in a manifest.
@@ -210,7 +210,7 @@ struct ManifestLine<'t> {
 impl<'t> ManifestLine<'t> {
     fn read(line: &'t str) -> ManifestLine<'t> {
         let (mut items, mut text) = (Vec::new(), line.trim_start_matches(' '));
-        while items.len() < DEEPEST
+        while items.len() < MAX_LIST_DEPTH
             && let Some(rest) = text.strip_prefix("- ").or_else(|| (text == "-").then_some(""))
         {
             items.push(line.len() - text.len());
@@ -282,7 +282,7 @@ mod tests {
     #[test]
     fn a_line_with_a_million_dashes_is_read_quickly() {
         let dashes = "- ".repeat(1_000_000);
-        assert_eq!(ManifestLine::read(&dashes).items.len(), DEEPEST);
+        assert_eq!(ManifestLine::read(&dashes).items.len(), MAX_LIST_DEPTH);
         assert_eq!(complete(&format!("{HEAD}{dashes}"), "", &known(), &[]), []);
     }
 

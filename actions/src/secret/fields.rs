@@ -20,7 +20,7 @@ static NAME: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 /// Maximum length of a name in bytes. Longer names would make the total time quadratic.
-const LONGEST: usize = 256;
+const MAX_NAME_BYTES: usize = 256;
 
 /// The fields that contain the current line, if their names mean a secret.
 pub struct SecretFields<'t> {
@@ -61,7 +61,7 @@ impl<'t> SecretFields<'t> {
             self.open.push((column, name));
         }
         match (name, self.variable) {
-            ("name" | "key", _) if value.len() <= LONGEST => self.variable = (column, value),
+            ("name" | "key", _) if value.len() <= MAX_NAME_BYTES => self.variable = (column, value),
             ("value", (at, variable)) if at == column && is_secret_field(variable) => {
                 return (Some(variable), None);
             }
@@ -93,7 +93,7 @@ fn continues(value: &str) -> bool {
 /// Returns true if the fields below `name` can be secrets. `above` is the field that contains it.
 pub fn contains_secrets(above: Option<&str>, name: &str) -> bool {
     let is_data = above.is_some() && matches!(name, "data" | "stringData");
-    name.len() <= LONGEST && (is_data || is_secret_field(name))
+    name.len() <= MAX_NAME_BYTES && (is_data || is_secret_field(name))
 }
 
 /// Returns the position of the value in a line such as `- "hunter2",`.

@@ -118,7 +118,7 @@ static PAIRS: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 /// Minimum length of a credential. Shorter texts are normal words, as in `basic authentication`.
-const SHORTEST: usize = 16;
+const MIN_CREDENTIAL_BYTES: usize = 16;
 
 /// Finds the values of [`PAIRS`] whose name means a secret.
 pub fn pairs(text: &str, found: &mut Vec<Range<usize>>) {
@@ -150,7 +150,7 @@ pub fn tokens(text: &str, found: &mut Vec<Range<usize>>) {
     from = 0;
     while let Some(lead) = LEADS.find_at(text, from) {
         from = end(lead.end());
-        if from >= lead.end() + SHORTEST {
+        if from >= lead.end() + MIN_CREDENTIAL_BYTES {
             found.push(lead.end()..from);
         }
     }

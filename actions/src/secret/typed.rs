@@ -2,10 +2,36 @@
 
 use super::{HIDDEN, hide, is_secret_name, last_name};
 
+/// Commands whose `--key` is the name of a label or taint, not a secret.
+const WITH_PUBLIC_KEY: [&str; 3] = ["label", "taint", "switch-services"];
+
 /// Hides the secrets in a typed line, so that Petrel can record and show it.
 /// In addition to [`hide`], hides the rest of a quoted word after the name of a secret.
 /// The end of such a secret is unknown.
 pub fn hide_typed(text: &str) -> String {
+    match around_public_key(text) {
+        Some((before, after)) => format!("{}--key{}", hide_words(before), hide_words(after)),
+        None => hide_words(text),
+    }
+}
+
+/// Returns the text before and after the word `--key`, if the command is in [`WITH_PUBLIC_KEY`].
+fn around_public_key(text: &str) -> Option<(&str, &str)> {
+    if !WITH_PUBLIC_KEY.contains(&text.split_whitespace().next()?) {
+        return None;
+    }
+    let mut rest = text.trim_start();
+    while !rest.is_empty() {
+        let (word, after) = rest.split_at(word_length(rest));
+        if word == "--key" {
+            return Some((&text[..text.len() - rest.len()], after));
+        }
+        rest = after.trim_start();
+    }
+    None
+}
+
+fn hide_words(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     let mut hide_next = false;
@@ -98,6 +124,10 @@ mod tests {
             ),
             ("x --token=abc", "x --token=(hidden)"),
             ("scale deploy/keycloak 3", "scale deploy/keycloak 3"),
+            ("taint node/n1 --key dedicated --value gpu", "taint node/n1 --key dedicated --value gpu"),
+            ("label node/n1 --key tier --token abc", "label node/n1 --key tier --token (hidden)"),
+            ("label node/n1 --why 'use --key abc'", "label node/n1 --why 'use --key (hidden)"),
+            ("x --key abc", "x --key (hidden)"),
             ("", ""),
             ("x --why 'see https://ann:hunter2@x/'", "x --why 'see https://ann:(hidden)@x/'"),
         ] {

@@ -13,7 +13,7 @@ use uuid::Uuid;
 /// `team` in `example.org/team`.
 pub const CONTACTS: [&str; 6] = ["team", "owner", "owners", "contact", "maintainer", "on-call"];
 /// Maximum length of a stored annotation in characters.
-const LONGEST: usize = 200;
+const MAX_ANNOTATION_CHARS: usize = 200;
 /// The ConfigMap that Kubernetes adds to each namespace and each pod.
 const OF_EVERY_POD: &str = "kube-root-ca.crt";
 
@@ -80,7 +80,7 @@ fn details(kind: &str, object: &Value, pod: &Value) -> ObjectDetails {
     let contacts =
         annotations.filter(|(key, _)| CONTACTS.contains(&key.rsplit('/').next().unwrap_or_default()));
     let contacts = contacts.filter_map(|(key, value)| {
-        Some((key.clone(), redact(value.as_str()?).chars().take(LONGEST).collect()))
+        Some((key.clone(), redact(value.as_str()?).chars().take(MAX_ANNOTATION_CHARS).collect()))
     });
     let mut details = ObjectDetails {
         requests: requests(pod).into_iter().map(|(name, millis)| (name, millis as f64 / 1000.0)).collect(),

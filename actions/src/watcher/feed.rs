@@ -12,7 +12,7 @@ use uuid::Uuid;
 /// Minimum time between two updates of a repeated event in the database.
 const PAUSE: SignedDuration = SignedDuration::from_secs(60);
 /// Maximum number of events to remember. A forgotten event may be stored twice, which is harmless.
-const MOST: usize = 500_000;
+const MAX_REMEMBERED_EVENTS: usize = 500_000;
 
 /// Collects events until they are stored.
 #[derive(Debug, Default)]
@@ -50,7 +50,7 @@ impl Feed {
 
     /// Returns the events to store now: new events at once, and repeated events once per minute.
     pub fn take(&mut self, now: Timestamp) -> Vec<ClusterEvent> {
-        if self.taken.len() > MOST {
+        if self.taken.len() > MAX_REMEMBERED_EVENTS {
             self.taken.clear();
         }
         let taken = &self.taken;

@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap};
 use uuid::Uuid;
 
 /// Maximum number of objects in a batch, and the approximate size of their configurations in bytes.
-const MOST: usize = 500;
+const MAX_BATCH_OBJECTS: usize = 500;
 const MOST_BYTES: usize = 4 << 20;
 
 type Digests = HashMap<Uuid, i64>;
@@ -99,7 +99,7 @@ impl Inventory {
     }
 
     pub fn is_full(&self) -> bool {
-        self.pending.len() + self.gone.len() >= MOST || self.pending_bytes >= MOST_BYTES
+        self.pending.len() + self.gone.len() >= MAX_BATCH_OBJECTS || self.pending_bytes >= MOST_BYTES
     }
 
     /// Returns the changes that must be stored now.

@@ -210,6 +210,10 @@ impl Watcher {
         self.has_events |= is_listed && watched == WatchedKind::Events;
         let event = match message {
             Ok(event) => event,
+            Err(watcher::Error::WatchError(status)) if status.code == 410 => {
+                tracing::debug!(cluster = self.cluster, what, "a watch has expired; listing again");
+                return Vec::new();
+            }
             Err(error) => {
                 if is_refused(&error) {
                     self.refused.insert(what);
@@ -227,9 +231,12 @@ impl Watcher {
                 return Vec::new();
             }
         };
-        self.refused.remove(what);
-        if self.failing.remove(what) {
-            tracing::info!(cluster = self.cluster, what, "watching these objects works again");
+        // `Init` comes before each attempt to list, so it does not show that the cluster answers.
+        if !matches!(event, watcher::Event::Init) {
+            self.refused.remove(what);
+            if self.failing.remove(what) {
+                tracing::info!(cluster = self.cluster, what, "watching these objects works again");
+            }
         }
         match watched {
             WatchedKind::Objects(kind) => self.handle_object(kind, event, now),

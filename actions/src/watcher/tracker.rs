@@ -5,7 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of open problems. Further problems are ignored until others end.
-const MOST: usize = 5_000;
+const MAX_OPEN_PROBLEMS: usize = 5_000;
 /// Maximum age of new warnings.
 /// Older ones are ignored, because Kubernetes repeats them while the problem lasts.
 const MAX_AGE: SignedDuration = SignedDuration::from_mins(2);
@@ -98,7 +98,7 @@ impl Tracker {
         if warned_at.is_some_and(|warned_at| now.duration_since(warned_at) > MAX_AGE) {
             return None;
         }
-        if self.count >= MOST {
+        if self.count >= MAX_OPEN_PROBLEMS {
             self.full = true;
             return None;
         }
@@ -330,11 +330,11 @@ mod tests {
     #[test]
     fn the_number_of_problems_is_limited() {
         let mut tracker = Tracker::default();
-        for number in 0..MOST + 10 {
+        for number in 0..MAX_OPEN_PROBLEMS + 10 {
             let name = format!("p{number}");
             tracker.see_object(&pod(&name), crash_loop(&name), at(0));
         }
-        assert_eq!((tracker.count, tracker.full), (MOST, true));
+        assert_eq!((tracker.count, tracker.full), (MAX_OPEN_PROBLEMS, true));
         tracker.delete_object(&pod("p0"));
         assert_eq!(names(tracker.see_object(&pod("p5001"), crash_loop("p5001"), at(1))), ["+p5001"]);
     }

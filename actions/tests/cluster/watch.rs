@@ -27,3 +27,25 @@ async fn each_watch_ends_after_a_minute() {
     };
     assert!(watch.contains("timeoutSeconds=60"), "{watch}");
 }
+
+#[tokio::test]
+async fn a_watched_cluster_without_rights_is_not_healthy() {
+    install_tls();
+    let server = StandIn::start(|request| {
+        if request.contains("/version") {
+            (200, json!({"gitVersion": "v1.36.1"}).to_string())
+        } else if request.contains("selfsubjectaccessreviews") {
+            (201, json!({"status": {"allowed": false}}).to_string())
+        } else {
+            let status = json!({"kind": "Status", "reason": "Forbidden", "message": "no", "code": 403});
+            (403, status.to_string())
+        }
+    })
+    .await;
+    for watch in [false, true] {
+        let config = json!({"name": "prod", "server": server.url, "watch": watch});
+        let cluster = Clusters::new(vec![serde_json::from_value(config).unwrap()]).get("prod").unwrap();
+        let trouble = cluster.health().await.trouble.unwrap_or_default();
+        assert_eq!(trouble.contains("not allowed to list pods"), watch, "{trouble}");
+    }
+}

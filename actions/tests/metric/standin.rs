@@ -29,6 +29,11 @@ impl StandIn {
                         head.push(byte);
                     }
                     let head = String::from_utf8(head).unwrap();
+                    // Read the body. Closing a socket with unread data would reset the connection.
+                    let lower = head.to_lowercase();
+                    let length = lower.lines().find_map(|line| line.strip_prefix("content-length: "));
+                    let mut sent = vec![0; length.map_or(0, |length| length.parse::<usize>().unwrap())];
+                    let _ = socket.read_exact(&mut sent).await;
                     let (status, body) = answer(head.lines().next().unwrap());
                     asked.lock().unwrap().push(head);
                     if status == 0 {

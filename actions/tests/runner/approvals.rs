@@ -1,7 +1,7 @@
 //! Tests how people approve the remaining steps of a started run.
 
 use super::environment::eventually;
-use super::steps::{all_replicas, answer, approve, ask, asked, environment, record, replicas, scale};
+use super::steps::{all_replicas, answer, approve, ask, asked, environment, replicas, scale};
 use actions::gate::Ballot;
 use jiff::Timestamp;
 use ledger::{
@@ -77,10 +77,14 @@ async fn a_machine_cannot_approve_the_rest() {
 
 /// Somebody with access to the database can write the record of a step, but cannot sign it.
 #[tokio::test]
-async fn an_approval_that_nobody_gave_ends_the_run() {
+async fn a_run_cannot_skip_to_its_verification() {
     let env = environment("steps_forged").await;
     let id = ask(&env, vec![approve(&["sre"], Value::Null), scale("cart", 3)], Flow::default()).await;
-    record(&env, 1, Timestamp::now()).await;
+    let now = Timestamp::now();
+    let claim =
+        env.ledger.claim_runs("w0", std::time::Duration::from_secs(60), 1, now).await.unwrap().remove(0);
+    env.ledger.begin_verify(&claim.fence, now + jiff::SignedDuration::from_mins(1), now).await.unwrap();
+    env.ledger.release_run(&claim.fence).await.unwrap();
     let _runner = env.runner("w1").await;
     let (state, note) = env.end(id).await;
     assert_eq!((state, all_replicas(&env)), (RequestState::Failed, [4, 2, 2]), "{note}");

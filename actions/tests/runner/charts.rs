@@ -102,6 +102,21 @@ async fn people_see_what_an_installation_removes_from_a_kept_object() {
 }
 
 #[tokio::test]
+async fn the_undo_of_an_installation_deletes_no_object_that_existed_before() {
+    let Some(helm) = Helm::new("charts_adopted").await else { return };
+    let kept = LEVEL.replace("{name: level}", "{name: level, annotations: {helm.sh/resource-policy: keep}}");
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", &kept).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    helm.succeeds("helm-uninstall web").await;
+    let chart = helm.upload("1.1.0", &format!("{WORKLOAD}---{LEVEL}")).await;
+    let id = helm.env.ask(&format!("helm-install web {chart} --set image=crash")).await;
+    helm.env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(level(&helm.env), Some("info".into()));
+    assert_eq!(helm.env.get("Deployment", "web"), None);
+}
+
+#[tokio::test]
 async fn the_hooks_of_an_undo_have_only_the_rights_of_the_requester() {
     let Some(mut helm) = Helm::new("charts_undo").await else { return };
     helm.env = helm.env.configured(|config| config.impersonate = true);

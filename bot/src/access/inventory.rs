@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, time::Duration};
 /// How long a page waits for a cluster to say which objects a person may list.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Maximum number of objects to search for a person who may not see all of them.
-const SEARCHED: u32 = 10_000;
+const MAX_SEARCHED_OBJECTS: u32 = 10_000;
 /// An inventory is outdated if Petrel has not confirmed it for this long. Petrel normally confirms
 /// it every ten seconds.
 const CURRENT: SignedDuration = SignedDuration::from_mins(1);
@@ -41,7 +41,7 @@ impl App {
         }
         let limit = filter.limit;
         if !clusters.iter().all(|name| self.sees_all(who, name, now)) {
-            filter.limit = limit.max(SEARCHED);
+            filter.limit = limit.max(MAX_SEARCHED_OBJECTS);
         }
         filter.clusters = clusters;
         let mut found = self.ledger.inventory(&filter).await?;

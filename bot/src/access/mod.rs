@@ -128,7 +128,7 @@ impl App {
     /// only its incident or its title and link remain.
     pub fn card_in(&self, place: &Place, card: Card, now: Timestamp) -> Card {
         let mut card = match self.config.room(place) {
-            Some(room) => offered(room, card),
+            Some(room) => with_allowed_buttons(room, card),
             None => card,
         };
         let incident = card.incident.take();
@@ -343,7 +343,7 @@ fn is_direct(place: &Place) -> bool {
 }
 
 /// Whether a room lets people click a button.
-pub fn takes(room: &Room, button: &Button) -> bool {
+pub fn allows_button(room: &Room, button: &Button) -> bool {
     match (&button.line, &button.link) {
         (Some(line), _) => room.takes(line.split(' ').next().unwrap_or_default()),
         (None, Some(_)) => true,
@@ -353,11 +353,11 @@ pub fn takes(room: &Room, button: &Button) -> bool {
 
 /// Removes the buttons that a room does not allow. If "Approve" is among them, the text says where
 /// people can approve.
-pub fn offered(room: &Room, mut card: Card) -> Card {
+pub fn with_allowed_buttons(room: &Room, mut card: Card) -> Card {
     let can_approve = |card: &Card| card.buttons.iter().any(|button| button.id == "approve");
     let waits = can_approve(&card);
-    card.buttons.retain(|button| takes(room, button));
-    card.incident = card.incident.map(|incident| Box::new(offered(room, *incident)));
+    card.buttons.retain(|button| allows_button(room, button));
+    card.incident = card.incident.map(|incident| Box::new(with_allowed_buttons(room, *incident)));
     if waits && !can_approve(&card) {
         let elsewhere = "Approve it in another room or in the console.";
         card.text = Some(card.text.map_or(elsewhere.into(), |text| format!("{text}\n{elsewhere}")));

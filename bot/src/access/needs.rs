@@ -10,7 +10,7 @@ use ledger::{Asks, Decision, LedgerError, Quorum, Request, RequestState, Request
 
 /// Requesters see their unapproved request in the list this long before it expires.
 const SOON: SignedDuration = SignedDuration::from_mins(10);
-const MOST: u32 = 200;
+const MAX_ITEMS: u32 = 200;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Needs {
@@ -67,7 +67,7 @@ impl App {
             let labels = self.labels(&access.cluster);
             policy.may_act_on_incident(IncidentAction::Take, who, &access, &labels, now).is_ok()
         };
-        let open = self.incidents_for(who, true, MOST, now).await?.into_iter();
+        let open = self.incidents_for(who, true, MAX_ITEMS, now).await?.into_iter();
         let unattended = open.filter(|(incident, handling)| {
             // A note or a reason shows that the rules were already checked for this incident.
             let has_been_looked_at = handling.note.is_some() || handling.rests.is_some();

@@ -78,7 +78,7 @@ impl VerifyAuditArgs {
         bar.finish_and_clear();
         database.close().await?;
         let found = found?;
-        report(&found, checkpoints.len(), !keys.is_empty());
+        report(&found, &checkpoints, !keys.is_empty());
         Ok(if found.faults_total == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
@@ -100,9 +100,9 @@ impl VerifyAuditArgs {
     }
 }
 
-fn report(found: &AuditResult, checkpoints: usize, keyed: bool) {
+fn report(found: &AuditResult, checkpoints: &[Checkpoint], keyed: bool) {
     println!("{} entries, sealed to position {}, head {}", found.entries, found.seq, found.head);
-    match (checkpoints, keyed) {
+    match (checkpoints.len(), keyed) {
         (0, _) => println!(
             "compared with no checkpoint, so missing newest entries or a replaced log would not be noticed"
         ),
@@ -113,6 +113,9 @@ fn report(found: &AuditResult, checkpoints: usize, keyed: bool) {
                 count(n, "checkpoint")
             )
         }
+    }
+    if let Some(Checkpoint { seq, at, .. }) = checkpoints.iter().max_by_key(|one| (one.seq, one.at)) {
+        println!("newest checkpoint: position {seq}, signed at {}", at.strftime("%Y-%m-%d %H:%M:%S UTC"));
     }
     match found.unsealed_total {
         0 => {}
@@ -130,7 +133,7 @@ fn report(found: &AuditResult, checkpoints: usize, keyed: bool) {
         println!("and {unlisted} more");
     }
     println!(
-        "{}: somebody changed the database. Keep it as it is, and compare it with a backup.",
+        "{}: somebody changed the database. Do not modify the database. Compare it with a backup.",
         count(usize::try_from(found.faults_total).unwrap_or(usize::MAX), "problem")
     );
 }

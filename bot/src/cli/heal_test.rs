@@ -168,7 +168,10 @@ impl Simulation {
         let id = match reply {
             Reply::Request(request) => request.id,
             Reply::Refused(refusal) => bail!("{refusal}"),
-            Reply::Said(card) | Reply::Private(card) | Reply::Trouble(card) | Reply::Wrong(card) => {
+            Reply::Public(card)
+            | Reply::Private(card)
+            | Reply::PublicError(card)
+            | Reply::PrivateError(card) => {
                 print(&draw::text(&card, str::to_string))?;
                 return Ok(false);
             }

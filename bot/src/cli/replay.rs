@@ -19,7 +19,7 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 /// Number of incidents per query.
 const PAGE: u32 = 200;
 /// How long an earlier fix counts towards the limits of rules.
-const REMEMBERED: SignedDuration = SignedDuration::from_hours(7 * 24);
+const FIX_HISTORY_PERIOD: SignedDuration = SignedDuration::from_hours(7 * 24);
 const MOST_REMEMBERED: usize = 20_000;
 /// Exit code if a rule would have reacted differently.
 const DIFFERENT: u8 = 2;
@@ -169,7 +169,7 @@ async fn now(
     attempts: &mut Vec<HealingAttempt>,
 ) -> (Option<ReplayedReaction>, String) {
     let at = incident.times.detected;
-    let recent = at.saturating_sub(REMEMBERED).unwrap_or(Timestamp::MIN);
+    let recent = at.saturating_sub(FIX_HISTORY_PERIOD).unwrap_or(Timestamp::MIN);
     attempts.retain(|attempt| attempt.at >= recent);
     let mut why = "no rule matches".to_string();
     for rule in rules.concerned(event) {

@@ -6,7 +6,7 @@ use super::{
         AskLine, Line, OwnCommand, OwnLine, QueryLine, attached, command_help, ignored, parse, send_instead,
     },
     incidents, inspect,
-    line::{access_of, ask_of, command_in, context, not_here},
+    line::{access_of, ask_from_person, command_in, context, not_here},
     nearest::{locate, suggest},
     objectives, on_call, patterns, people, pull_request, releases,
     reply::{Caller, CommandResult, Reply, Stop},
@@ -87,10 +87,10 @@ async fn answer(
     let parsed = match debug_span!("parse").in_scope(|| parse(text, &context)) {
         Ok(parsed) => parsed,
         // Do not offer the corrected command as a button, because a button cannot send the file.
-        Err(card) if file.is_some() => return Ok(Reply::Wrong(card)),
+        Err(card) if file.is_some() => return Ok(Reply::PrivateError(card)),
         Err(card) => {
             let card = locate(app, &caller.who, line, *card, &context, now).await;
-            return Ok(Reply::wrong(card));
+            return Ok(Reply::private_error(card));
         }
     };
     if let Some(room) = place.and_then(|place| app.config.room(place))
@@ -99,21 +99,21 @@ async fn answer(
         return Ok(Reply::private(refused));
     }
     match parsed {
-        Line::Ask(parsed) => ask(app, id, &caller, parsed, line, file.is_some()).await,
+        Line::Ask(parsed) => submit_change(app, id, &caller, parsed, line, file.is_some()).await,
         Line::Query(parsed) => {
             let mut reply = query(app, &caller, parsed).await?;
-            if let (Reply::Said(card), Some(note)) = (&mut reply, ignored(line)) {
+            if let (Reply::Public(card), Some(note)) = (&mut reply, ignored(line)) {
                 card.text = Some(card.text.take().map_or(note.clone(), |text| format!("{note}\n{text}")));
             }
             Ok(reply)
         }
-        Line::Own(line) => own(app, &caller, line).await,
+        Line::Own(line) => run_built_in(app, &caller, line).await,
     }
 }
 
-async fn own(app: &App, caller: &Caller, line: OwnLine) -> Result<Reply, LedgerError> {
+async fn run_built_in(app: &App, caller: &Caller, line: OwnLine) -> Result<Reply, LedgerError> {
     let started = Instant::now();
-    let reply = match run(app, caller, &line).await {
+    let reply = match dispatch(app, caller, &line).await {
         Ok(reply) | Err(Stop::Reply(reply)) => reply,
         Err(Stop::Ledger(error)) => return Err(error),
     };
@@ -123,7 +123,7 @@ async fn own(app: &App, caller: &Caller, line: OwnLine) -> Result<Reply, LedgerE
     Ok(reply)
 }
 
-async fn run(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
+async fn dispatch(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     match line.command {
         OwnCommand::Clusters => clusters::list(app, caller).await,
         OwnCommand::Find => find::find(app, caller, line).await,
@@ -167,7 +167,7 @@ async fn run(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     }
 }
 
-async fn ask(
+async fn submit_change(
     app: &App,
     id: RequestId,
     caller: &Caller,
@@ -179,7 +179,7 @@ async fn ask(
     // Do not suggest a command that has a secret: the suggestion would contain only a placeholder.
     let has_secret = canonical != line.canonical;
     let target = line.target.clone();
-    let ask = match ask_of(&app.policy.current(), caller, line, text) {
+    let ask = match ask_from_person(&app.policy.current(), caller, line, text) {
         Ok(ask) => ask,
         Err(refusal) => return Ok(Reply::Refused(refusal)),
     };
@@ -187,7 +187,7 @@ async fn ask(
         && ask.parameters["callback"].as_str().is_some_and(|to| app.config.callbacks.allowed(to).is_none())
     {
         let why = "callback: this address is not in [approvals] callbacks of petrel.toml";
-        return Ok(Reply::wrong(Card::titled(Tone::Bad, why)));
+        return Ok(Reply::private_error(Card::titled(Tone::Bad, why)));
     }
     match app.gate.submit(ask, &Related::Line(id), caller.now).await? {
         Submitted::Request { request, .. } => Ok(Reply::Request(request)),
@@ -201,20 +201,24 @@ async fn ask(
             };
             // The console shows this error next to the file.
             if has_file {
-                return Ok(Reply::wrong(card));
+                return Ok(Reply::private_error(card));
             }
             if has_secret {
-                return Ok(Reply::trouble(card));
+                return Ok(Reply::public_error(card));
             }
             let suggested = suggest(app, &caller.who, &canonical, &card, caller.now).await;
-            Ok(suggested.map_or_else(|| Reply::trouble(card), Reply::wrong))
+            Ok(suggested.map_or_else(|| Reply::public_error(card), Reply::private_error))
         }
         // In a chat, offer a button that asks for the missing reason.
         Submitted::Refused(Refusal::Policy { reason })
             if reason == NEEDS_WHY && caller.place.is_some() && !has_file =>
         {
             let (text, buttons) = (format!("`{canonical}`"), vec![send_instead(text.into(), true)]);
-            Ok(Reply::wrong(Card { text: Some(text), buttons, ..Card::titled(Tone::Bad, "Needs a reason") }))
+            Ok(Reply::private_error(Card {
+                text: Some(text),
+                buttons,
+                ..Card::titled(Tone::Bad, "Needs a reason")
+            }))
         }
         Submitted::Refused(refusal) => Ok(Reply::Refused(refusal)),
     }
@@ -254,12 +258,12 @@ async fn query(app: &App, caller: &Caller, line: QueryLine) -> Result<Reply, Led
                 true => suggest(app, &caller.who, &canonical, &card, caller.now).await,
                 false => None,
             };
-            suggested.map_or_else(|| Reply::said(card), Reply::wrong)
+            suggested.map_or_else(|| Reply::public(card), Reply::private_error)
         }
         Ok(Err(QueryError::Invalid(why))) => {
             let card = Card { footer: Some(canonical.clone()), ..Card::titled(Tone::Bad, why) };
             let suggested = suggest(app, &caller.who, &canonical, &card, caller.now).await;
-            Reply::wrong(suggested.unwrap_or(card))
+            Reply::private_error(suggested.unwrap_or(card))
         }
         Ok(Err(error)) => {
             let card = Card {
@@ -274,9 +278,9 @@ async fn query(app: &App, caller: &Caller, line: QueryLine) -> Result<Reply, Led
                 }
                 _ => None,
             };
-            suggested.map_or_else(|| Reply::trouble(card), Reply::wrong)
+            suggested.map_or_else(|| Reply::public_error(card), Reply::private_error)
         }
-        Err(_) => Reply::trouble(Card {
+        Err(_) => Reply::public_error(Card {
             guard,
             cluster: Some(badge),
             text: Some(

@@ -14,20 +14,20 @@ use serde_json::json;
 use uuid::Uuid;
 
 /// Maximum number of table rows. The console shows all entries.
-const MOST: usize = 40;
+const MAX_ROWS: usize = 40;
 
 pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let mut all = app.calendar_for(&caller.who, caller.now).await?;
     if let Some(cluster) = line.text(CLUSTER) {
         all.retain(|one| one.clusters.iter().any(|of| of == cluster));
     }
-    let more = all.len().saturating_sub(MOST);
-    all.truncate(MOST);
+    let more = all.len().saturating_sub(MAX_ROWS);
+    all.truncate(MAX_ROWS);
     let row = |one: &CalendarEntry| {
         let until = one.until.map(draw::time).unwrap_or_default();
         vec![draw::time(one.from), until, one.kind.into(), one.place(), one.text.clone()]
     };
-    Ok(Reply::said(Card {
+    Ok(Reply::public(Card {
         text: all.is_empty().then(|| "Nothing is planned.".into()),
         guard: Guard::all(all.iter().map(|one| one.guard.clone())),
         table: Table::new(&["from", "until", "kind", "where", "what"], all.iter().map(row), []),
@@ -38,7 +38,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
 }
 
 fn wrong(title: String, text: String) -> Stop {
-    Stop::Reply(Reply::wrong(Card { text: Some(text), ..Card::titled(Tone::Bad, title) }))
+    Stop::Reply(Reply::private_error(Card { text: Some(text), ..Card::titled(Tone::Bad, title) }))
 }
 
 fn entry(caller: &Caller, kind: &'static str, silence: &Silence) -> HealingEntry {
@@ -86,7 +86,7 @@ pub async fn maintenance(app: &App, caller: &Caller, line: &OwnLine) -> CommandR
     let begins = (from > caller.now).then(|| ("From".to_string(), draw::time(from)));
     let fields = [("Until".into(), draw::time(silence.until)), ("By".into(), by.clone())];
     let paused = "During maintenance, Petrel runs no automatic fixes there and pages nobody.";
-    Ok(Reply::said(Card {
+    Ok(Reply::public(Card {
         text: Some(format!("{why}\n{paused} `maintenance --end` ends it early.")),
         fields: begins.into_iter().chain(fields).collect(),
         ..card
@@ -117,5 +117,5 @@ async fn end_maintenance(
     }
     app.read_maintenance(caller.now).await?;
     let what = if has_begun { "has ended" } else { "is cancelled" };
-    Ok(Reply::said(Card { title: format!("The maintenance of {place} {what}"), ..card }))
+    Ok(Reply::public(Card { title: format!("The maintenance of {place} {what}"), ..card }))
 }

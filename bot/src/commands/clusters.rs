@@ -7,7 +7,7 @@ use crate::cards::{Card, Table, Tone};
 use actions::cluster::Health;
 
 pub async fn list(app: &App, caller: &Caller) -> CommandResult {
-    Ok(Reply::said(draw(&app.health_for(&caller.who, caller.now).await)))
+    Ok(Reply::public(draw(&app.health_for(&caller.who, caller.now).await)))
 }
 
 fn draw(health: &[Health]) -> Card {

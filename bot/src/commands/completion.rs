@@ -12,7 +12,7 @@ use ledger::{InventoryFilter, KnownObject};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// Maximum number of suggested objects from other clusters and namespaces.
-const MOST: u32 = 20;
+const MAX_SUGGESTIONS: u32 = 20;
 
 /// Returns completions for the word that ends at `cursor`, best first. Objects of other clusters
 /// and namespaces come with the missing `-c` and `-n`.
@@ -68,7 +68,7 @@ async fn objects(app: &App, who: &Who, line: &str, typed: &str, now: Timestamp) 
     let mut filter = InventoryFilter {
         clusters: option(line, "-c", "--cluster").into_iter().map(String::from).collect(),
         namespace: option(line, "-n", "--namespace").map(String::from),
-        ..filter_of(word, MOST)
+        ..filter_of(word, MAX_SUGGESTIONS)
     };
     if filter.kinds.is_empty() {
         filter.kinds = kinds();

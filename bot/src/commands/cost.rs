@@ -18,7 +18,7 @@ use actions::{
     objects::WORKLOADS,
     policy::{Access, Scope},
 };
-use forecast::capacity::rightsize::{LEAST, Resource};
+use forecast::capacity::rightsize::{MIN_HISTORY, Resource};
 use futures::{FutureExt, future::join_all};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{InventoryFilter, KnownObject};
@@ -35,7 +35,7 @@ const KINDS: [&str; 9] = [
     "PersistentVolume",
     "PersistentVolumeClaim",
 ];
-const MOST: usize = 50;
+const MAX_ROWS: usize = 50;
 const SAVINGS: usize = 3;
 
 /// The measured usage of one resource by a pod.
@@ -115,7 +115,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let (clusters, mut notes) = clusters(app, caller, line.text(CLUSTER)).await?;
     if clusters.is_empty() {
         let footer = (!notes.is_empty()).then(|| notes.join(" · "));
-        return Ok(Reply::said(Card {
+        return Ok(Reply::public(Card {
             footer,
             ..Card::titled(Tone::Neutral, "Petrel has not read any cluster yet")
         }));
@@ -166,7 +166,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let by = line.text("by").unwrap_or_default();
     let index = objects.iter().map(|one| (key(one, &one.kind, &one.name), one)).collect();
     let guard = Guard::all(needs.into_iter().map(Guard::from));
-    Ok(Reply::said(Card { guard, ..costs.card(by, &index, &notes) }))
+    Ok(Reply::public(Card { guard, ..costs.card(by, &index, &notes) }))
 }
 
 /// Measures the pods of a cluster. The keys are `cluster/namespace/pod`.
@@ -223,6 +223,17 @@ struct Costs<'a> {
     now: Timestamp,
 }
 
+/// The unused nodes and GPUs of one cluster.
+#[derive(Default)]
+struct IdleCapacity<'a> {
+    /// Names of the nodes without workloads.
+    nodes: Vec<&'a str>,
+    /// The total cost of these nodes.
+    node_cost: f64,
+    /// Number of GPUs on the other nodes that no pod requests.
+    free_gpus: f64,
+}
+
 impl Costs<'_> {
     /// Sums up pods and disks by group. `group` gets an object, its namespace, and its workload.
     fn sums<K: Ord>(&self, group: impl Fn(&KnownObject, &str, &str) -> K) -> BTreeMap<K, Sum> {
@@ -236,7 +247,9 @@ impl Costs<'_> {
             let usage = self.usage.get(&format!("{}/{namespace}/{}", pod.cluster, pod.name));
             let Usage { mut cpu, mut memory } = usage.copied().unwrap_or_default();
             // A new pod has no forecast, because it may not have had its usual load yet.
-            if self.now.duration_since(pod.created_at) < SignedDuration::try_from(LEAST).unwrap_or_default() {
+            if self.now.duration_since(pod.created_at)
+                < SignedDuration::try_from(MIN_HISTORY).unwrap_or_default()
+            {
                 (cpu.needed, memory.needed) = (None, None);
             }
             sum.has_forecast |= cpu.needed.or(memory.needed).is_some();
@@ -300,29 +313,32 @@ impl Costs<'_> {
                 *busy.entry((&pod.cluster, node)).or_default() += gpus(&pod.details.requests);
             }
         }
-        let mut clusters: BTreeMap<&str, (Vec<&str>, f64, f64)> = BTreeMap::new();
+        let mut clusters: BTreeMap<&str, IdleCapacity<'_>> = BTreeMap::new();
         for node in &self.nodes {
-            let room = &node.details.capacity;
-            let (idle, cost, free) = clusters.entry(&node.cluster).or_default();
+            let capacity = &node.details.capacity;
+            let idle = clusters.entry(&node.cluster).or_default();
             match busy.get(&(node.cluster.as_str(), node.name.as_str())) {
-                Some(requested) => *free += gpus(room) - requested,
+                Some(requested) => idle.free_gpus += gpus(capacity) - requested,
                 None => {
-                    idle.push(&node.name);
-                    *cost +=
-                        self.prices.compute(amount_of(room, "cpu"), amount_of(room, "memory"), gpus(room));
+                    idle.nodes.push(&node.name);
+                    idle.node_cost += self.prices.compute(
+                        amount_of(capacity, "cpu"),
+                        amount_of(capacity, "memory"),
+                        gpus(capacity),
+                    );
                 }
             }
         }
-        let savings = clusters.into_iter().flat_map(|(cluster, (idle, cost, free))| {
+        let savings = clusters.into_iter().flat_map(|(cluster, idle)| {
             let nodes = Saving {
-                cost,
-                what: format!("Nodes in {cluster} without workloads: {}", idle.join(", ")),
+                cost: idle.node_cost,
+                what: format!("Nodes in {cluster} without workloads: {}", idle.nodes.join(", ")),
                 label: format!("Remove idle nodes in {cluster}"),
-                command: format!("node-remove node/{} -c {cluster}", idle.join(",")),
+                command: format!("node-remove node/{} -c {cluster}", idle.nodes.join(",")),
             };
             let gpus = Saving {
-                cost: self.prices.compute(0.0, 0.0, free),
-                what: format!("GPUs in {cluster} that no pod requests: {}", digits(free)),
+                cost: self.prices.compute(0.0, 0.0, idle.free_gpus),
+                what: format!("GPUs in {cluster} that no pod requests: {}", digits(idle.free_gpus)),
                 label: format!("Show nodes in {cluster}"),
                 command: format!("nodes list -c {cluster}"),
             };
@@ -372,13 +388,14 @@ impl Costs<'_> {
             }
             false => "Petrel needs one day of usage data to estimate savings.".into(),
         };
-        let cut = (sums.len() > MOST).then(|| format!("Showing the {MOST} most expensive of {}", sums.len()));
+        let cut = (sums.len() > MAX_ROWS)
+            .then(|| format!("Showing the {MAX_ROWS} most expensive of {}", sums.len()));
         let notes: Vec<String> = cut.into_iter().chain(notes.iter().cloned()).collect();
         Card {
             text: Some(text),
             fields: savings.iter().map(field).collect(),
             buttons: savings.iter().enumerate().map(button).collect(),
-            table: Table::new(&header, sums.iter().take(MOST).map(row), []),
+            table: Table::new(&header, sums.iter().take(MAX_ROWS).map(row), []),
             footer: (!notes.is_empty()).then(|| notes.join(" · ")),
             ..Card::titled(Tone::Neutral, format!("Workloads cost about {} per month", total(|sum| sum.cost)))
         }
@@ -431,7 +448,7 @@ mod tests {
     #[test]
     fn savings_are_what_pods_do_not_need_and_what_nothing_uses() {
         let web = json!({"cpu": 2.0, "memory": 2.0 * GIB});
-        let room = json!({"capacity": {"cpu": 4.0, "memory": 16.0 * GIB, "nvidia.com/gpu": 2.0}});
+        let capacity = json!({"capacity": {"cpu": 4.0, "memory": 16.0 * GIB, "nvidia.com/gpu": 2.0}});
         let mut new = pod("new-1", "Deployment/new", "n1", json!({"cpu": 1.0, "nvidia.com/gpu": 1.0}));
         new.created_at = "2026-05-01T11:00:00Z".parse().unwrap();
         let mut workload = known("Deployment", "web", None, json!({}));
@@ -442,8 +459,8 @@ mod tests {
             pod("agent-1", "DaemonSet/agent", "n2", json!({})),
             new,
             workload,
-            known("Node", "n1", None, room.clone()),
-            known("Node", "n2", None, room),
+            known("Node", "n1", None, capacity.clone()),
+            known("Node", "n2", None, capacity),
             known(
                 "PersistentVolumeClaim",
                 "old",

@@ -2,7 +2,7 @@
 //! accept the difference or restore the approved version.
 
 use super::grammar::{CLUSTER, Line, NAMESPACE, OwnLine, command_help, parse};
-use super::line::{context, own_ask, target};
+use super::line::{ask_from_machine, context, target};
 use super::reply::{Caller, CommandResult, Reply, Stop};
 use super::versions::may_read;
 use crate::access::Guard;
@@ -13,7 +13,7 @@ use actions::policy::{Access, RequestFacts};
 use ledger::{Activity, Decision, Digest, Drift, DriftFilter, ObjectVersion, Refusal, RequestId};
 use serde_json::json;
 
-const MOST: usize = 100;
+const MAX_ROWS: usize = 100;
 /// Maximum number of objects with buttons.
 const BUTTONS: usize = 5;
 
@@ -28,7 +28,7 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     found.retain(|drift| {
         one.is_none_or(|one| (&one.kind, &one.name) == (&drift.newest.kind, &drift.newest.name))
     });
-    Ok(Reply::said(match found.as_slice() {
+    Ok(Reply::public(match found.as_slice() {
         [] => Card {
             text: Some(
                 "Petrel compares objects that a request has changed, or whose configuration people accepted."
@@ -71,7 +71,7 @@ fn table(found: &[Drift]) -> Card {
     };
     let header = ["object", "namespace", "cluster", "changed by", "at", "changes"];
     Card {
-        table: Table::new(&header, found.iter().take(MOST).map(row), []),
+        table: Table::new(&header, found.iter().take(MAX_ROWS).map(row), []),
         buttons: found.iter().take(BUTTONS).enumerate().map(show).collect(),
         footer: Some("`drift KIND/NAME` shows one object. There you can accept or restore it.".into()),
         guard: Guard::all(found.iter().map(|drift| Access::describe(&drift.target()).into())),
@@ -128,7 +128,7 @@ pub async fn typed_accept(app: &App, caller: &Caller, line: &OwnLine) -> Command
     let is_it = |drift: &&Drift| (&drift.newest.kind, &drift.newest.name) == (&target.kind, &target.name);
     match found.iter().find(is_it) {
         Some(drift) => accept(app, caller, drift).await,
-        None => Ok(Reply::wrong(Card::titled(
+        None => Ok(Reply::private_error(Card::titled(
             Tone::Bad,
             format!("{} {} does not differ from what people approved", target.kind, target.name),
         ))),
@@ -155,7 +155,7 @@ pub async fn click(
     match found.iter().find(|drift| seen(drift).to_string() == digest) {
         Some(drift) if action == ButtonAction::Restore => Ok(Clicked::Line(restore(drift))),
         Some(drift) => accept(app, caller, drift).await.map(Clicked::Answered),
-        None => Ok(Clicked::Answered(Reply::wrong(Card {
+        None => Ok(Clicked::Answered(Reply::private_error(Card {
             text: Some("`drift` shows the current differences.".into()),
             ..Card::titled(Tone::Bad, "The object has changed since this card was posted")
         }))),
@@ -170,9 +170,9 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
     }
     let clusters = app.clusters_for(&caller.who, caller.now);
     let ask = match parse(&restore(drift), &context(app, None, &clusters)) {
-        Ok(Line::Ask(line)) => own_ask(&caller.actor, caller.key.clone(), line),
-        Ok(_) => return Ok(Reply::wrong(command_help(Some("drift-accept")))),
-        Err(card) => return Ok(Reply::Wrong(card)),
+        Ok(Line::Ask(line)) => ask_from_machine(&caller.actor, caller.key.clone(), line),
+        Ok(_) => return Ok(Reply::private_error(command_help(Some("drift-accept")))),
+        Err(card) => return Ok(Reply::PrivateError(card)),
     };
     let (labels, activity) = (app.labels(&ask.target.cluster), Activity::default());
     let asked = RequestFacts {
@@ -188,7 +188,7 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
     let newest = &drift.newest;
     let stored = app.ledger.accept_version(newest, &caller.actor, &caller.who.person, caller.now).await?;
     Ok(match stored {
-        true => Reply::said(Card {
+        true => Reply::public(Card {
             guard: Access::describe(&drift.target()).into(),
             ..Card::titled(
                 Tone::Good,
@@ -198,7 +198,7 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
                 ),
             )
         }),
-        false => Reply::wrong(Card::titled(Tone::Bad, "This version does not exist any more")),
+        false => Reply::private_error(Card::titled(Tone::Bad, "This version does not exist any more")),
     })
 }
 

@@ -1,7 +1,7 @@
 //! Explains what policy decides about a command. Changes nothing and makes no request.
 
 use super::grammar::{Line, ParseContext, parse};
-use super::line::{access_of, ask_of};
+use super::line::{access_of, ask_from_person};
 use super::reply::Caller;
 use crate::{app::App, cards::draw};
 use actions::gate::Explanation;
@@ -48,7 +48,7 @@ pub async fn explain(
     let groups = if who.groups.is_empty() { "no groups".to_string() } else { who.groups.join(", ") };
     let mut lines = vec![format!("{actor} is {} ({groups})", who.person)];
     let caller = Caller { actor: actor.clone(), who, place: None, key: RequestId::new().to_string(), now };
-    let ask = match ask_of(&app.policy.current(), &caller, line, command) {
+    let ask = match ask_from_person(&app.policy.current(), &caller, line, command) {
         Ok(ask) => ask,
         Err(refusal) => {
             lines.push(refusal.to_string());

@@ -8,8 +8,8 @@ use reqwest::{Client, Url, redirect::Policy};
 use secrecy::{ExposeSecret, SecretString};
 use std::time::Duration;
 
-const LARGEST: usize = 1 << 20;
-const MOST: usize = 10;
+const MAX_FILE_BYTES: usize = 1 << 20;
+const MAX_FILES: usize = 10;
 const WITHIN: Duration = Duration::from_secs(10);
 
 /// Returns the event for a command with attached files. Ignores the files if the command takes
@@ -23,8 +23,8 @@ pub fn event(text: String, urls: Vec<String>) -> ChatEvent {
 
 /// Downloads the files and joins them like YAML documents. The error is a sentence for people.
 pub async fn download(config: &Config, place: &Place, urls: &[String]) -> Result<String, String> {
-    if urls.len() > MOST {
-        return Err(format!("A command can have at most {MOST} files"));
+    if urls.len() > MAX_FILES {
+        return Err(format!("A command can have at most {MAX_FILES} files"));
     }
     let client = Client::builder().timeout(WITHIN).redirect(Policy::none()).build();
     let client = client.map_err(|error| format!("Petrel cannot download files: {error}"))?;
@@ -53,7 +53,8 @@ async fn one(client: &Client, url: &str, source: FilePlatform<'_>) -> Result<Str
         call = call.bearer_auth(token.expose_secret());
     }
     let mut answer = call.send().await.and_then(reqwest::Response::error_for_status).map_err(lost)?;
-    let bytes = body(&mut answer, LARGEST).await.map_err(lost)?.ok_or("A file can have at most 1 MB")?;
+    let bytes =
+        body(&mut answer, MAX_FILE_BYTES).await.map_err(lost)?.ok_or("A file can have at most 1 MB")?;
     String::from_utf8(bytes).map_err(|_| "The attached file is not a text file".into())
 }
 

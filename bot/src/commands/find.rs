@@ -12,7 +12,7 @@ use crate::interfaces::console::address;
 use actions::{cluster::by_word, policy::Access};
 use ledger::{InventoryFilter, KnownObject, LedgerError, ObjectVersion, Target, VersionFilter};
 
-const MOST: u32 = 50;
+const MAX_RESULTS: u32 = 50;
 
 /// Parses a search such as `checkout`, `deploy/checkout`, `image=log4j:2.14` or `label app=web`.
 pub fn filter_of(text: &str, limit: u32) -> InventoryFilter {
@@ -47,13 +47,13 @@ pub async fn find(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let words: Vec<&str> =
         line.matches.get_many::<String>("words").into_iter().flatten().map(String::as_str).collect();
     let text = words.join(" ");
-    let mut found = app.objects_for(&caller.who, filter_of(&text, MOST + 1), caller.now).await?;
-    let has_more = found.len() > MOST as usize;
-    found.truncate(MOST as usize);
+    let mut found = app.objects_for(&caller.who, filter_of(&text, MAX_RESULTS + 1), caller.now).await?;
+    let has_more = found.len() > MAX_RESULTS as usize;
+    found.truncate(MAX_RESULTS as usize);
     let (clusters, _) = app.clusters_for(&caller.who, caller.now);
     let mut notes = app.inventory_notes(&clusters, caller.now).await?;
     if has_more {
-        notes.insert(0, format!("Only the first {MOST}; add a word to narrow the search"));
+        notes.insert(0, format!("Only the first {MAX_RESULTS}; add a word to narrow the search"));
     }
     // Notes contain names of clusters, so readers need the right to see these clusters.
     let named = clusters.iter().filter(|_| !notes.is_empty()).map(|name| guard::cluster(name));
@@ -65,7 +65,7 @@ pub async fn find(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     };
     let header = ["name", "kind", "namespace", "cluster", "state", "images"];
     let links = found.iter().map(|one| link(one).unwrap_or_default());
-    Ok(Reply::said(Card {
+    Ok(Reply::public(Card {
         table: Table::new(&header, found.iter().map(row), links),
         footer: (!notes.is_empty()).then(|| notes.join(" · ")),
         guard: Guard::all(needs.into_iter().map(Guard::from)),
@@ -101,7 +101,7 @@ pub async fn owner(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult 
     let Some(object) = one(app, caller, &typed.cluster, &typed.kind, &typed.name, namespace).await? else {
         let notes = app.inventory_notes(std::slice::from_ref(&typed.cluster), caller.now).await?;
         let text = Some(notes.join(" · ")).filter(|text| !text.is_empty());
-        return Ok(Reply::said(Card {
+        return Ok(Reply::public(Card {
             text,
             guard: Access::describe(&typed).into(),
             ..Card::titled(Tone::Neutral, format!("There is no {typed}"))
@@ -132,7 +132,7 @@ pub async fn owner(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult 
     fields.extend(last.first().map(|version| ("Last change".to_string(), change(version))));
     let text =
         fields.is_empty().then(|| "No label or annotation names an owner, such as `team`.".to_string());
-    Ok(Reply::said(Card {
+    Ok(Reply::public(Card {
         text,
         fields,
         link: link(&object),

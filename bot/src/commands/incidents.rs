@@ -12,11 +12,11 @@ use heal::react::people::Intervention;
 use jiff::SignedDuration;
 use ledger::{IncidentId, RequestId};
 
-const MOST: u32 = 50;
+const MAX_INCIDENTS: u32 = 50;
 
 pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let open_only = !line.matches.get_flag("all");
-    let found = app.incidents_for(&caller.who, open_only, MOST, caller.now).await?;
+    let found = app.incidents_for(&caller.who, open_only, MAX_INCIDENTS, caller.now).await?;
     let mut guards: Vec<Guard> =
         found.iter().map(|(incident, _)| guard::incident(&incident.group).into()).collect();
     let mut blocked = Vec::new();
@@ -30,7 +30,7 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let header = ["id", "since", "severity", "cluster", "where", "what", "state"];
     let awaiting = app.awaiting_for(&caller.who, caller.now).await?;
     let links = found.iter().map(|(incident, _)| format!("/incidents/{}", incident.id));
-    Ok(Reply::said(Card {
+    Ok(Reply::public(Card {
         text: found.is_empty().then(|| "None.".to_string()),
         fields: blocked,
         footer: Some("`incident <ID>` shows details.".into()),
@@ -66,8 +66,8 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let id = named(app, caller, line).await?;
     let card = cards::incident::incident(app, id, true, caller.now).await?;
     Ok(match card.and_then(|card| app.card_for(&caller.who, card, caller.now)) {
-        Some(card) => Reply::said(card),
-        None => Reply::wrong(no_such()),
+        Some(card) => Reply::public(card),
+        None => Reply::private_error(no_such()),
     })
 }
 

@@ -16,10 +16,10 @@ use std::time::Duration;
 
 /// Maximum duration of an inspection. It must end before another worker takes over the command.
 const DEADLINE: Duration = Duration::from_secs(50);
-const LONGEST: SignedDuration = SignedDuration::from_hours(366 * 24);
+const MAX_ACCEPT_DURATION: SignedDuration = SignedDuration::from_hours(366 * 24);
 
 fn wrong(title: impl Into<String>, text: impl Into<String>) -> Stop {
-    Stop::Reply(Reply::wrong(Card { text: Some(text.into()), ..Card::titled(Tone::Bad, title) }))
+    Stop::Reply(Reply::private_error(Card { text: Some(text.into()), ..Card::titled(Tone::Bad, title) }))
 }
 
 pub async fn inspect(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
@@ -41,7 +41,12 @@ pub async fn inspect(app: &App, caller: &Caller, line: &OwnLine) -> CommandResul
     let failed = |why: String| {
         let text = Some("The findings of the last inspection are still there.".into());
         let guard = of_cluster.clone();
-        Reply::trouble(Card { text, cluster: Some(badge.clone()), guard, ..Card::titled(Tone::Bad, why) })
+        Reply::public_error(Card {
+            text,
+            cluster: Some(badge.clone()),
+            guard,
+            ..Card::titled(Tone::Bad, why)
+        })
     };
     let results = match tokio::time::timeout(DEADLINE, run(app, &cluster, &selection, caller.now)).await {
         Ok(Ok(results)) => results,
@@ -55,12 +60,17 @@ pub async fn inspect(app: &App, caller: &Caller, line: &OwnLine) -> CommandResul
         }
     };
     let results = app.readable_findings(&caller.who, cluster.name(), results, caller.now).await?;
-    Ok(Reply::said(Card { cluster: Some(badge), ..inspection::everything(cluster.name(), &results) }))
+    Ok(Reply::public(Card { cluster: Some(badge), ..inspection::everything(cluster.name(), &results) }))
 }
 
 pub async fn accept_finding(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let id = line.text("id").unwrap_or_default();
-    let lasts = line.matches.get_one::<SignedDuration>("lasts").copied().unwrap_or(LONGEST).min(LONGEST);
+    let lasts = line
+        .matches
+        .get_one::<SignedDuration>("lasts")
+        .copied()
+        .unwrap_or(MAX_ACCEPT_DURATION)
+        .min(MAX_ACCEPT_DURATION);
     let mut found = None;
     for cluster in app.clusters_for(&caller.who, caller.now).0 {
         let results = app.findings_for(&caller.who, &cluster, caller.now).await?;

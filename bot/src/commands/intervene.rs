@@ -28,8 +28,8 @@ pub async fn intervene(
     };
     Ok(match people::intervene(&app.healer, actor, &who.person, id, intervention, now).await? {
         Intervened::Done => Reply::private(Card::titled(Tone::Good, said(intervention, id))),
-        Intervened::NotFound => Reply::wrong(no_such()),
-        Intervened::Refused(refusal) => Reply::wrong(Card {
+        Intervened::NotFound => Reply::private_error(no_such()),
+        Intervened::Refused(refusal) => Reply::private_error(Card {
             text: Some(refusal.to_string()),
             ..Card::titled(Tone::Bad, "This is not possible now")
         }),
@@ -62,8 +62,8 @@ pub async fn unblock(
     };
     let unblocked = people::unblock(&app.healer, actor, &who.person, &group, rule, now).await?;
     Ok(match unblocked.as_slice() {
-        [] => Reply::wrong(Card::titled(Tone::Bad, "No rule is blocked for this target")),
-        some => Reply::said(Card::titled(Tone::Good, format!("Unblocked: {}", some.join(", ")))),
+        [] => Reply::private_error(Card::titled(Tone::Bad, "No rule is blocked for this target")),
+        some => Reply::public(Card::titled(Tone::Good, format!("Unblocked: {}", some.join(", ")))),
     })
 }
 
@@ -89,13 +89,13 @@ async fn allowed(
         return Ok(Allowed::No(Reply::Refused(Refusal::Policy { reason })));
     }
     let Some((incident, _)) = app.ledger.incident(id).await? else {
-        return Ok(Allowed::No(Reply::wrong(no_such())));
+        return Ok(Allowed::No(Reply::private_error(no_such())));
     };
     let group = incident.group;
     let access = guard::incident(&group);
     // Hide the existence of the incident from people who may not read it.
     if app.may_query(&who, &access, now).is_err() {
-        return Ok(Allowed::No(Reply::wrong(no_such())));
+        return Ok(Allowed::No(Reply::private_error(no_such())));
     }
     Ok(match policy.may_act_on_incident(action, &who, &access, &app.labels(&access.cluster), now) {
         Ok(()) => Allowed::Yes(who, Box::new(group)),

@@ -29,7 +29,7 @@ pub fn target(line: &OwnLine) -> Result<Target, Stop> {
             Ok(Target { cluster, namespace: line.namespace.clone(), kind, name, uid: None })
         }
         // The grammar guarantees that target and cluster exist.
-        _ => Err(Stop::Reply(Reply::wrong(command_help(Some(line.command.name()))))),
+        _ => Err(Stop::Reply(Reply::private_error(command_help(Some(line.command.name()))))),
     }
 }
 
@@ -48,7 +48,7 @@ pub fn only_one<Id: Display>(
             ..Card::titled(Tone::Bad, format!("{short} matches several ids"))
         },
     };
-    Err(Stop::Reply(Reply::wrong(card)))
+    Err(Stop::Reply(Reply::private_error(card)))
 }
 
 /// Returns the default values in a room, for clusters from [`App::clusters_for`].
@@ -147,19 +147,19 @@ pub fn guard(app: &App, place: &Place, text: &str) -> Guard {
 
 /// Creates a person's request from a command. Refuses a planned start in the past or far in the
 /// future.
-pub fn ask_of(policy: &Policy, caller: &Caller, line: AskLine, text: &str) -> Result<Ask, Refusal> {
+pub fn ask_from_person(policy: &Policy, caller: &Caller, line: AskLine, text: &str) -> Result<Ask, Refusal> {
     Ok(Ask {
         person: caller.who.person.clone(),
         place: caller.place.clone(),
         line: text.to_string(),
         not_before: line.at.map(|at| policy.planned_start(at, caller.now)).transpose()?,
-        ..own_ask(&caller.actor, caller.key.clone(), line)
+        ..ask_from_machine(&caller.actor, caller.key.clone(), line)
     })
 }
 
 /// Creates a request by Petrel itself, under the identity of a machine in the policy file. It
 /// starts immediately.
-pub fn own_ask(actor: &Actor, key: String, line: AskLine) -> Ask {
+pub fn ask_from_machine(actor: &Actor, key: String, line: AskLine) -> Ask {
     Ask {
         line: line.canonical,
         parameters: line.parameters,

@@ -8,11 +8,11 @@ use serde_json::Value;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// Names older than this are read again in the background.
-const KEPT: Duration = Duration::from_secs(20);
+const CACHE_TTL: Duration = Duration::from_secs(20);
 /// How long completion waits when the cache is empty.
 const FIRST: Duration = Duration::from_millis(500);
 /// Maximum number of objects of each kind.
-const MOST: u32 = 500;
+const MAX_OBJECTS: u32 = 500;
 /// API version, kind, and the short form that people type.
 const KINDS: [(&str, &str, &str); 6] = [
     ("apps/v1", "Deployment", "deploy"),
@@ -66,14 +66,14 @@ impl NameCache {
     pub async fn of(&self, cluster: &Cluster) -> Arc<ClusterNames> {
         let key = (cluster.name().to_string(), cluster.user().cloned());
         let cluster = cluster.clone();
-        let names = self.0.get(key, KEPT, FIRST, async move { Arc::new(read(&cluster).await) });
+        let names = self.0.get(key, CACHE_TTL, FIRST, async move { Arc::new(read(&cluster).await) });
         names.await.unwrap_or_default()
     }
 }
 
 async fn read(cluster: &Cluster) -> ClusterNames {
     let built_in = KINDS.map(|(version, kind, short)| async move {
-        let objects = cluster.list(version, kind, None, None, None, MOST).await;
+        let objects = cluster.list(version, kind, None, None, None, MAX_OBJECTS).await;
         named(short, objects)
     });
     // Also read the custom resources that runbooks work with.
@@ -84,7 +84,7 @@ async fn read(cluster: &Cluster) -> ClusterNames {
         .collect();
     let custom = runbooks.into_iter().map(|(short, kind)| async move {
         let objects = match cluster.kind_of(kind).await {
-            Ok(found) => cluster.list(&found.api_version, &found.kind, None, None, None, MOST).await,
+            Ok(found) => cluster.list(&found.api_version, &found.kind, None, None, None, MAX_OBJECTS).await,
             Err(error) => Err(error),
         };
         named(&short.to_ascii_lowercase(), objects)

@@ -14,9 +14,9 @@ use actions::policy::Who;
 use jiff::Timestamp;
 use ledger::{InventoryFilter, KnownObject, Target};
 
-const MOST: usize = 3;
+const MAX_SUGGESTIONS: usize = 3;
 /// Maximum number of objects with the same name to search.
-const SEARCHED: u32 = 20;
+const MAX_SEARCHED_OBJECTS: u32 = 20;
 
 /// Suggests commands if the object of the valid command `line` does not exist. Only `who` may see
 /// the resulting card, because it can contain names that are hidden from others. Returns `None` if
@@ -70,7 +70,7 @@ pub async fn locate(
             lines = about(app, who, line, objects, context, now).await;
         }
     }
-    if lines.is_empty() && context.clusters.len() <= MOST {
+    if lines.is_empty() && context.clusters.len() <= MAX_SUGGESTIONS {
         let in_each = context.clusters.iter().map(|cluster| with_option(line, CLUSTER, cluster));
         lines = in_each.filter_map(|line| question(&line, context)).collect();
     }
@@ -87,7 +87,7 @@ fn question(line: &str, context: &ParseContext<'_>) -> Option<String> {
 
 fn of_kind(kind: Option<&str>, name: String) -> InventoryFilter {
     let kinds = kind.map_or_else(kinds, |kind| vec![kind.to_string()]);
-    InventoryFilter { kinds, name: Some(name), limit: SEARCHED, ..InventoryFilter::default() }
+    InventoryFilter { kinds, name: Some(name), limit: MAX_SEARCHED_OBJECTS, ..InventoryFilter::default() }
 }
 
 /// Returns a valid command for each of the matching objects.
@@ -111,7 +111,7 @@ async fn about(
 
 /// Adds commands to a card, and a button for each. Returns `None` if there are no commands.
 fn with_lines(card: &Card, mut lines: Vec<String>) -> Option<Card> {
-    lines.truncate(MOST);
+    lines.truncate(MAX_SUGGESTIONS);
     let hint = match lines.as_slice() {
         [] => return None,
         [line] => format!("Did you mean `{line}`?"),

@@ -10,7 +10,7 @@ use actions::policy::Access;
 use heal::objective::{Budget, ObjectiveState};
 use ledger::Target;
 
-const MOST: usize = 100;
+const MAX_ROWS: usize = 100;
 
 pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let mut all = app.objectives_for(&caller.who, caller.now).await;
@@ -41,12 +41,12 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
         let Target { cluster, namespace, kind, name, .. } = &one.objective.target;
         address::object(cluster, namespace.as_deref(), kind, name).unwrap_or_default()
     };
-    let shown = &all[..all.len().min(MOST)];
-    Ok(Reply::said(Card {
+    let shown = &all[..all.len().min(MAX_ROWS)];
+    Ok(Reply::public(Card {
         text: all.is_empty().then(|| "docs/OBJECTIVES.md explains how to define them.".into()),
         table: Table::new(&header, shown.iter().map(row), shown.iter().map(link)),
-        footer: (all.len() > MOST)
-            .then(|| format!("Showing the {MOST} objectives with the least budget left.")),
+        footer: (all.len() > MAX_ROWS)
+            .then(|| format!("Showing the {MAX_ROWS} objectives with the least budget left.")),
         guard: Guard::all(all.iter().map(|one| Access::describe(&one.objective.target).into())),
         ..Card::titled(tone, title)
     }))

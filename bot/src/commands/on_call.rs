@@ -20,7 +20,7 @@ pub async fn show(app: &App, now: Timestamp) -> Reply {
     let app = app.clone();
     // Use a separate task, so that the answer is cached even if the caller disconnects.
     let answer = tokio::spawn(async move { last(&app, now).await }).await;
-    Reply::said(answer.unwrap_or_else(|_| Card::titled(Tone::Bad, "This failed. Try again.")))
+    Reply::public(answer.unwrap_or_else(|_| Card::titled(Tone::Bad, "This failed. Try again.")))
 }
 
 /// Returns the cached answer. Creates a new one if it is old or the policy has changed.

@@ -10,16 +10,17 @@ use heal::intake::messages::{Messages, place_of};
 use jiff::SignedDuration;
 use ledger::Target;
 
-const MOST: usize = 50;
+const MAX_ROWS: usize = 50;
 /// The longest possible period, because Petrel deletes older counts.
-const LONGEST: SignedDuration = SignedDuration::from_hours(7 * 24);
+const MAX_PERIOD: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let Target { cluster, namespace, name, .. } = target(line)?;
     let namespace = namespace.as_deref();
     let access = Access { query: "logs".into(), cluster: cluster.clone(), scope: Scope::of(namespace) };
     app.may_query(&caller.who, &access, caller.now)?;
-    let since = line.matches.get_one::<SignedDuration>("since").map_or(LONGEST, |since| LONGEST.min(*since));
+    let since =
+        line.matches.get_one::<SignedDuration>("since").map_or(MAX_PERIOD, |since| MAX_PERIOD.min(*since));
     let stored = app.ledger.log_messages(&place_of(&cluster, namespace.unwrap_or_default(), &name)).await?;
     let is_known = stored.is_some();
     let messages = Messages::read(stored);
@@ -32,12 +33,12 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let text = match found.len() {
         0 if is_known => Some("The workload logged nothing in this period.".to_string()),
         0 => Some("Log patrol has not seen this workload. docs/PATROL.md explains the setup.".into()),
-        all if all > MOST => Some(format!("The first {MOST} of {all}.")),
+        all if all > MAX_ROWS => Some(format!("The first {MAX_ROWS} of {all}.")),
         _ => None,
     };
-    Ok(Reply::said(Card {
+    Ok(Reply::public(Card {
         text,
-        table: Table::new(&["lines", "", "first seen", "message"], found.iter().take(MOST).map(row), []),
+        table: Table::new(&["lines", "", "first seen", "message"], found.iter().take(MAX_ROWS).map(row), []),
         footer: Some("\"new\": the message first appeared in the last release.".into()),
         cluster: Some(draw::badge(&cluster, &app.labels(&cluster))),
         guard: access.into(),

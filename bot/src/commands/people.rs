@@ -41,14 +41,14 @@ pub fn whoami(app: &App, caller: &Caller) -> Reply {
 pub async fn people(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     Ok(match (line.text("do"), line.text("what")) {
         // Refuse the API and terminals, because their tokens could be stolen.
-        (Some(_), _) if !is_in_chat(&caller.actor) || caller.place.is_none() => Reply::wrong(Card {
+        (Some(_), _) if !is_in_chat(&caller.actor) || caller.place.is_none() => Reply::private_error(Card {
             text: Some("Type this command in Slack, Discord or the console.".into()),
             ..Card::titled(Tone::Bad, format!("{} cannot link or remove identities", caller.actor))
         }),
         (Some("link"), None) => offer(app, caller).await?,
         (Some("link"), Some(code)) => known(app, caller, code).await?,
         (Some(_), Some(identity)) => unlink(app, caller, identity).await?,
-        (Some(_), None) => Reply::wrong(Card {
+        (Some(_), None) => Reply::private_error(Card {
             text: Some("`people` lists yours.".into()),
             ..Card::titled(Tone::Bad, "Which identity?")
         }),
@@ -82,7 +82,7 @@ pub async fn redeem(app: &App, actor: &Actor, code: &str, now: Timestamp) -> Res
     let hash = hash(code);
     let wrong = |text: &str| {
         let text = Some(text.to_string());
-        Reply::wrong(Card { text, ..Card::titled(Tone::Bad, "This identity was not linked") })
+        Reply::private_error(Card { text, ..Card::titled(Tone::Bad, "This identity was not linked") })
     };
     if !is_in_chat(actor) {
         return Ok(wrong("Only identities of a chat can be linked. Add this one to the policy file."));
@@ -179,10 +179,10 @@ pub fn direct(app: &App, actor: &Actor) -> Option<Place> {
 
 async fn offer(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
     if app.policy.current().is_machine(&caller.who.person) {
-        return Ok(Reply::wrong(Card::titled(Tone::Bad, "Machines cannot link identities")));
+        return Ok(Reply::private_error(Card::titled(Tone::Bad, "Machines cannot link identities")));
     }
     if app.policy.current().who(&caller.actor).is_none() {
-        return Ok(Reply::wrong(Card {
+        return Ok(Reply::private_error(Card {
             text: Some("Use an identity that is in the policy file; `people` lists yours.".into()),
             ..Card::titled(Tone::Bad, "This identity was linked, so it cannot link others")
         }));
@@ -197,7 +197,10 @@ async fn offer(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
     if !app.ledger.offer_link(&offer, &hash(&code), LASTS, caller.now).await? {
         // An earlier attempt created the code, but its process stopped before showing it. The
         // database contains only the code's hash.
-        return Ok(Reply::wrong(Card::titled(Tone::Bad, "The code was lost. Type `people link` again")));
+        return Ok(Reply::private_error(Card::titled(
+            Tone::Bad,
+            "The code was lost. Type `people link` again",
+        )));
     }
     Ok(Reply::private(Card {
         text: Some(format!(
@@ -218,14 +221,14 @@ async fn known(app: &App, caller: &Caller, code: &str) -> Result<Reply, LedgerEr
         app.ledger.spoil_link(&hash, &caller.actor, caller.now).await?;
         let text = "Type the code in the chat where Petrel does not know you yet. This code is no longer valid; `people \
                     link` shows a new one.";
-        return Ok(Reply::wrong(Card { text: Some(text.into()), ..Card::titled(Tone::Bad, title) }));
+        return Ok(Reply::private_error(Card { text: Some(text.into()), ..Card::titled(Tone::Bad, title) }));
     }
     // The identity is already linked. After a crash, Petrel may handle the same command twice.
     match app.ledger.redeem_link(&hash, &caller.actor, caller.now).await? {
         Redeemed::Linked(_) => Ok(Reply::private(Card::titled(Tone::Good, title))),
         Redeemed::Known(_) | Redeemed::Wrong | Redeemed::TooMany => {
             let text = Some("`people unlink` removes an identity, from any of your chats.".into());
-            Ok(Reply::wrong(Card { text, ..Card::titled(Tone::Bad, title) }))
+            Ok(Reply::private_error(Card { text, ..Card::titled(Tone::Bad, title) }))
         }
     }
 }
@@ -252,7 +255,7 @@ async fn unlink(app: &App, caller: &Caller, identity: &str) -> Result<Reply, Led
     let person = &caller.who.person;
     let wrong = |title: String| {
         let text = Some("`people` lists yours.".to_string());
-        Ok(Reply::wrong(Card { text, ..Card::titled(Tone::Bad, title) }))
+        Ok(Reply::private_error(Card { text, ..Card::titled(Tone::Bad, title) }))
     };
     let Ok(actor) = identity.parse::<Actor>() else { return wrong(format!("{identity} is not an identity")) };
     if named(app, person).contains(&actor) {

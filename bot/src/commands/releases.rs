@@ -11,14 +11,14 @@ const WITHIN: Duration = Duration::from_secs(20);
 
 pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let found = find(app, &caller.who, &asked(line), caller.now).await?;
-    Ok(Reply::said(all("Helm releases", found)))
+    Ok(Reply::public(all("Helm releases", found)))
 }
 
 pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let name = line.text("name").unwrap_or_default();
     let releases =
         find(app, &caller.who, &ReleaseFilter { name: Some(name), ..asked(line) }, caller.now).await?;
-    Ok(Reply::said(match releases.found.as_slice() {
+    Ok(Reply::public(match releases.found.as_slice() {
         [one] if one.content.is_some() => Card { guard: releases.guard, ..details(one) },
         _ => all(&format!("Release {name}"), releases),
     }))

@@ -20,34 +20,34 @@ pub struct Caller {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
     /// An answer that everybody in the room sees.
-    Said(Box<Card>),
+    Public(Box<Card>),
     /// An answer that only the caller sees.
     Private(Box<Card>),
     /// A new request, which has its own card.
     Request(Box<Request>),
     /// A failure that the room sees: there is no plan, or the cluster does not respond.
-    Trouble(Box<Card>),
+    PublicError(Box<Card>),
     /// A message about an invalid command, which only the caller sees.
-    Wrong(Box<Card>),
+    PrivateError(Box<Card>),
     /// A refusal, which only the caller sees.
     Refused(Refusal),
 }
 
 impl Reply {
-    pub fn said(card: Card) -> Reply {
-        Reply::Said(Box::new(card))
+    pub fn public(card: Card) -> Reply {
+        Reply::Public(Box::new(card))
     }
 
     pub fn private(card: Card) -> Reply {
         Reply::Private(Box::new(card))
     }
 
-    pub fn trouble(card: Card) -> Reply {
-        Reply::Trouble(Box::new(card))
+    pub fn public_error(card: Card) -> Reply {
+        Reply::PublicError(Box::new(card))
     }
 
-    pub fn wrong(card: Card) -> Reply {
-        Reply::Wrong(Box::new(card))
+    pub fn private_error(card: Card) -> Reply {
+        Reply::PrivateError(Box::new(card))
     }
 }
 

@@ -10,32 +10,36 @@ use actions::policy::Access;
 use ledger::{Person, Refusal, Request, RequestFilter, RequestId, RequestState};
 
 /// Maximum number of requests in `history`.
-const MOST: u32 = 20;
+const MAX_HISTORY_REQUESTS: u32 = 20;
 
 pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let filter = filter(&line.matches, &caller.who.person);
     let found = app.requests_for(&caller.who, filter, caller.now).await?.rows;
     let none = "None. `requests --all` also shows requests that have ended.";
-    Ok(Reply::said(table(app, "Requests", &found, none).await?))
+    Ok(Reply::public(table(app, "Requests", &found, none).await?))
 }
 
 pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let id = named(app, caller, line).await?;
     let view = app.view_for(&caller.who, id, caller.now).await?.ok_or(Refusal::NoSuchRequest)?;
     let labels = app.labels(&view.request.plan.target.cluster);
-    Ok(Reply::said(draw::details(&view, &labels, caller.now)))
+    Ok(Reply::public(draw::details(&view, &labels, caller.now)))
 }
 
 pub async fn history(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let target = target(line)?;
     let access = Access::describe(&target);
     app.may_query(&caller.who, &access, caller.now)?;
-    let filter = RequestFilter { targets: vec![target.key()], limit: MOST, ..RequestFilter::default() };
+    let filter = RequestFilter {
+        targets: vec![target.key()],
+        limit: MAX_HISTORY_REQUESTS,
+        ..RequestFilter::default()
+    };
     let found = app.requests_for(&caller.who, filter, caller.now).await?.rows;
     let card =
         table(app, &format!("History of {target}"), &found, "There are no requests for this workload yet.")
             .await?;
-    Ok(Reply::said(Card { guard: access.into(), ..card }))
+    Ok(Reply::public(Card { guard: access.into(), ..card }))
 }
 
 /// Finds the request with the id `<ID>`. Stops with a card if the id is ambiguous, or if the caller
@@ -75,7 +79,7 @@ fn filter(matches: &clap::ArgMatches, me: &Person) -> RequestFilter {
         action: text("action"),
         person: text("by").map(|name| if name == "me" { me.clone() } else { Person(name) }),
         text: text("text"),
-        limit: matches.get_one::<u32>("limit").copied().unwrap_or(MOST),
+        limit: matches.get_one::<u32>("limit").copied().unwrap_or(MAX_HISTORY_REQUESTS),
         ..RequestFilter::default()
     }
 }

@@ -16,7 +16,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let days = line.matches.get_one::<u16>("days").copied().unwrap_or(30);
     let since = caller.now - SignedDuration::from_hours(24 * i64::from(days));
     let named = |(word, count): (String, i64)| (word.replace('_', " "), count.to_string());
-    Ok(Reply::said(Card {
+    Ok(Reply::public(Card {
         fields: app.ledger.incident_figures(since).await?.into_iter().map(named).collect(),
         table: by_rule(app.ledger.rule_figures(since).await?),
         footer: Some("Times are medians of successful healings.".into()),

@@ -22,7 +22,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     };
     let links = moments.iter().map(|moment| moment.link.clone().unwrap_or_default());
     let own = Guard::from(Access::describe(&target));
-    Ok(Reply::said(Card {
+    Ok(Reply::public(Card {
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
         text: moments.is_empty().then(|| "Petrel recorded nothing in this period.".into()),
         guard: Guard::all(moments.iter().map(|moment| moment.guard.clone()).chain([own])),

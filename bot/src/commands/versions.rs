@@ -9,7 +9,7 @@ use actions::objects::diff;
 use actions::policy::Access;
 use ledger::{ObjectVersion, Refusal, Request, RequestFilter, Target, VersionFilter};
 
-const MOST: u32 = 30;
+const MAX_VERSIONS: u32 = 30;
 
 pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let target = target(line)?;
@@ -21,7 +21,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
         (None, _) => list(app, caller, &target).await?,
     };
     let cluster = Some(draw::badge(&target.cluster, &app.labels(&target.cluster)));
-    Ok(Reply::said(Card { cluster, guard: Access::describe(&target).into(), ..card }))
+    Ok(Reply::public(Card { cluster, guard: Access::describe(&target).into(), ..card }))
 }
 
 /// Checks whether the caller may read an object. Fails if the policy or the cluster hides the
@@ -37,14 +37,14 @@ pub async fn may_read(app: &App, caller: &Caller, target: &Target) -> Result<(),
 }
 
 async fn list(app: &App, caller: &Caller, target: &Target) -> Result<Card, Stop> {
-    let versions = app.ledger.versions(&VersionFilter::of(target, MOST)).await?;
+    let versions = app.ledger.versions(&VersionFilter::of(target, MAX_VERSIONS)).await?;
     let title = format!("Versions of {} {}", target.kind, target.name);
     if versions.is_empty() {
         let text = "Petrel has no versions of this object. It keeps versions for 30 days.".to_string();
         return Ok(Card { text: Some(text), ..Card::titled(Tone::Neutral, title) });
     }
     let ids = Some(versions.iter().filter_map(|version| version.request).collect());
-    let filter = RequestFilter { ids, limit: MOST, ..RequestFilter::default() };
+    let filter = RequestFilter { ids, limit: MAX_VERSIONS, ..RequestFilter::default() };
     let requests = app.requests_for(&caller.who, filter, caller.now).await?.rows;
     let row = |version: &ObjectVersion| {
         let request = requests.iter().find(|request| Some(request.id) == version.request);

@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use ledger::{ClaimUser, InventoryFilter, KnownObject, LedgerError};
 use std::collections::{BTreeMap, BTreeSet};
 
-const MOST: usize = 50;
+const MAX_ROWS: usize = 50;
 /// Maximum number of objects to read from the inventory.
 pub(super) const MOST_OBJECTS: u32 = 100_000;
 
@@ -68,7 +68,7 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     }
     let is_orphaned = line.matches.get_flag("orphaned");
     all.retain(|one| one.idle_since.is_some() || !is_orphaned);
-    Ok(Reply::said(card(all, is_orphaned, notes, &app.config.prices)))
+    Ok(Reply::public(card(all, is_orphaned, notes, &app.config.prices)))
 }
 
 /// Returns the clusters that the caller may see, or only the cluster `named`, and notes about
@@ -144,10 +144,10 @@ fn card(all: Vec<Volume<'_>>, is_orphaned: bool, mut notes: Vec<String>, prices:
         1 => format!("1 volume{what}, {cost} per month"),
         count => format!("{count} volumes{what}, {cost} per month"),
     };
-    if all.len() > MOST {
-        notes.insert(0, format!("Showing the {MOST} most expensive volumes"));
+    if all.len() > MAX_ROWS {
+        notes.insert(0, format!("Showing the {MAX_ROWS} most expensive volumes"));
     }
-    let shown = &all[..all.len().min(MOST)];
+    let shown = &all[..all.len().min(MAX_ROWS)];
     let needs: BTreeSet<Access> = all.iter().flat_map(|one| [access(one.object), one.access()]).collect();
     let header = ["volume", "claim", "cluster", "size", "class", "used by", "idle since", "per month"];
     let row = |one: &Volume<'_>| {

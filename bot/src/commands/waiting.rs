@@ -8,14 +8,14 @@ use crate::cards::{Card, Table, Tone, draw};
 use heal::incident::Incident;
 use ledger::{Request, RequestFilter, RequestState};
 
-const MOST: u32 = 50;
+const MAX_REQUESTS: u32 = 50;
 
 pub async fn list(app: &App, caller: &Caller) -> CommandResult {
     let needs = app.needs(&caller.who, caller.now).await?;
     let filter = RequestFilter {
         states: RequestState::OPEN.to_vec(),
         person: Some(caller.who.person.clone()),
-        limit: MOST,
+        limit: MAX_REQUESTS,
         ..RequestFilter::default()
     };
     let mut mine = app.requests_for(&caller.who, filter, caller.now).await?.rows;

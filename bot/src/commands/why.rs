@@ -18,7 +18,7 @@ pub async fn investigate(app: &App, caller: &Caller, line: &OwnLine) -> CommandR
     let Some(model) = &app.config.investigate else {
         let text = "Add [investigate] to petrel.toml. `incident <ID>` shows what changed before an incident.";
         let card = Card::titled(Tone::Bad, "No language model is configured");
-        return Ok(Reply::wrong(Card { text: Some(text.into()), link, ..card }));
+        return Ok(Reply::private_error(Card { text: Some(text.into()), link, ..card }));
     };
     let Caller { key, actor, place, now, .. } = caller.clone();
     let answers_on = if place.is_some() { "here" } else { "on the page of the incident" };

@@ -18,6 +18,11 @@ impl Callbacks {
         // A parsed URL has a slash after its host and contains no `..`, so comparing prefixes is
         // safe.
         let url = Url::parse(address).ok()?;
+        // Some servers decode an encoded slash or backslash first, and then resolve `..`.
+        let path = url.path().to_ascii_lowercase();
+        if path.contains("%2f") || path.contains("%5c") {
+            return None;
+        }
         self.0.iter().any(|base| url.as_str().starts_with(base.as_str())).then_some(url)
     }
 }
@@ -57,6 +62,8 @@ mod tests {
             "https://ci.example.org.evil.example",
             "https://ci.example.org@evil.example/",
             "https://git.example.org/hooks/../admin",
+            "https://git.example.org/hooks/..%2fadmin",
+            "https://git.example.org/hooks/..%5Cadmin",
             "http://ci.example.org/",
             "https://ci.example.org:8443/",
             "",

@@ -121,7 +121,7 @@ mod tests {
     use secrecy::ExposeSecret;
     use std::time::Duration;
 
-    const LEAST: &str = "[database]\nprivate = \"data\"\n[policy]\nfile = \"policy.toml\"\n";
+    const MINIMAL_CONFIG: &str = "[database]\nprivate = \"data\"\n[policy]\nfile = \"policy.toml\"\n";
 
     fn parse(text: &str) -> Result<Config, String> {
         parse_with(text, &[])
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_minimal_config_has_a_room_and_defaults() {
-        let config = parse(LEAST).unwrap();
+        let config = parse(MINIMAL_CONFIG).unwrap();
         assert_eq!(config.server.listen.to_string(), "127.0.0.1:8420");
         assert_eq!(config.rooms[0].name(), "ops");
         assert_eq!(config.policy, Path::new("/etc/petrel/policy.toml"));
@@ -192,7 +192,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("petrel.toml");
         let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
-        write("petrel.toml", &format!("{LEAST}[[cluster]]\nname = \"main\"\n"));
+        write("petrel.toml", &format!("{MINIMAL_CONFIG}[[cluster]]\nname = \"main\"\n"));
         write("eu.cluster.toml", "[[cluster]]\nname = \"eu\"\nkubeconfig = \"eu.kubeconfig\"\n");
         let config = Config::load(&file).unwrap();
         let names: Vec<&str> = config.clusters.iter().map(|cluster| cluster.name.as_str()).collect();
@@ -208,16 +208,17 @@ mod tests {
         let tables = "[[cluster]]\nname = \"a\"\n[[cluster.host]]\naddress = \"{node}\"\nuser = \"petrel\"\nkey_file = \"id\"\n\
             known_hosts = \"known\"\nprograms = [\"df\"]\n\
             [[cluster.endpoint]]\nname = \"es\"\nurl = \"https://es:9200\"\ntoken_file = \"es.token\"\n";
-        let cluster = parse(&format!("{LEAST}{tables}")).unwrap().clusters.remove(0);
+        let cluster = parse(&format!("{MINIMAL_CONFIG}{tables}")).unwrap().clusters.remove(0);
         assert_eq!(cluster.hosts[0].key_file, Some("/etc/petrel/id".into()));
         assert_eq!(cluster.endpoints[0].token_file, Some("/etc/petrel/es.token".into()));
-        let root = parse(&format!("{LEAST}{}", tables.replace("user = \"petrel\"", "user = \"root\"")));
+        let root =
+            parse(&format!("{MINIMAL_CONFIG}{}", tables.replace("user = \"petrel\"", "user = \"root\"")));
         assert!(root.unwrap_err().contains("[[cluster.host]] of a: commands on hosts must run unprivileged"));
     }
 
     #[test]
     fn an_unknown_key_is_refused_with_line_and_column() {
-        let error = parse(&format!("{LEAST}[server]\nlissen = \"127.0.0.1:1\"\n")).unwrap_err();
+        let error = parse(&format!("{MINIMAL_CONFIG}[server]\nlissen = \"127.0.0.1:1\"\n")).unwrap_err();
         assert!(
             error.starts_with("/etc/petrel/petrel.toml:6:1: unknown field `lissen`, expected"),
             "{error}"
@@ -226,16 +227,17 @@ mod tests {
 
     #[test]
     fn a_value_of_the_wrong_type_is_refused_with_line_and_column() {
-        let error = parse(&format!("{LEAST}[[cluster]]\nname = \"a\"\ntimeout_s = \"long\"\n")).unwrap_err();
+        let error =
+            parse(&format!("{MINIMAL_CONFIG}[[cluster]]\nname = \"a\"\ntimeout_s = \"long\"\n")).unwrap_err();
         assert!(error.starts_with("/etc/petrel/petrel.toml:7:13: invalid type"), "{error}");
     }
 
     #[test]
     fn a_database_url_from_the_environment_replaces_a_private_database() {
         let url = ("PETREL_DATABASE__URL", "postgres://secret@db/petrel");
-        let error = parse_with(LEAST, &[url]).unwrap_err();
+        let error = parse_with(MINIMAL_CONFIG, &[url]).unwrap_err();
         assert!(error.contains("openssl rand -hex 32"), "{error}");
-        let with_key = LEAST.replace("private", "key_env = \"KEY\"\nprivate");
+        let with_key = MINIMAL_CONFIG.replace("private", "key_env = \"KEY\"\nprivate");
         let config = parse_with(&with_key, &[url, ("KEY", ledger::private::TEST_KEY)]).unwrap();
         assert!(matches!(config.database.source, DatabaseSource::Url { .. }));
         assert!(!format!("{config:?}").contains("secret@db"), "a secret is printed");
@@ -246,7 +248,7 @@ mod tests {
         let person = |name: &str, variable: &str| {
             format!("[[console.person]]\nperson = \"{name}\"\ntoken_env = \"{variable}\"\n")
         };
-        let both = format!("{LEAST}{}{}", person("ann", "A"), person("bob", "B"));
+        let both = format!("{MINIMAL_CONFIG}{}{}", person("ann", "A"), person("bob", "B"));
         let good = parse_with(&both, &[("A", "0123456789abcdef"), ("B", "fedcba9876543210")]).unwrap();
         assert_eq!(good.people[1].token.expose_secret(), "fedcba9876543210");
         let same = parse_with(&both, &[("A", "0123456789abcdef"), ("B", "0123456789abcdef")]).unwrap_err();
@@ -261,7 +263,7 @@ mod tests {
     fn a_room_may_only_name_clusters_commands_and_notices_that_exist() {
         let room = |text: &str| {
             let cluster = "[[cluster]]\nname = \"prod\"\nserver = \"http://127.0.0.1:1\"\n";
-            parse(&format!("{LEAST}{cluster}[[room]]\nplace = {text}\n"))
+            parse(&format!("{MINIMAL_CONFIG}{cluster}[[room]]\nplace = {text}\n"))
         };
         let error = |text: &str| room(text).unwrap_err();
         assert!(error("\"console:shop\"\ncluster = \"pord\"").contains("there is no [[cluster]] named pord"));
@@ -279,7 +281,7 @@ mod tests {
         let rooms = "[[cluster]]\nname = \"prod\"\nserver = \"http://127.0.0.1:1\"\n\
             [[room]]\nplace = \"slack:T1:C1\"\nnotices = [\"approvals\"]\nnotice_clusters = [\"prod\"]\n\
             [[room]]\nplace = \"discord:1:2\"\n";
-        let config = parse(&format!("{LEAST}{rooms}")).unwrap();
+        let config = parse(&format!("{MINIMAL_CONFIG}{rooms}")).unwrap();
         let hearing = |notice, cluster| -> Vec<String> {
             config.hearing(notice, cluster).map(ToString::to_string).collect()
         };
@@ -292,7 +294,8 @@ mod tests {
     #[test]
     fn a_room_with_a_list_of_commands_also_takes_help() {
         let config =
-            parse(&format!("{LEAST}[[room]]\nplace = \"slack:T1:C1\"\ncommands = [\"get\"]\n")).unwrap();
+            parse(&format!("{MINIMAL_CONFIG}[[room]]\nplace = \"slack:T1:C1\"\ncommands = [\"get\"]\n"))
+                .unwrap();
         let room = config.room(&ledger::Place("slack:T1:C1".into())).unwrap();
         assert!(room.takes("get") && room.takes("help") && !room.takes("restart"));
     }
@@ -301,6 +304,10 @@ mod tests {
     fn errors_say_what_to_write() {
         assert!(parse("").unwrap_err().contains("private = \"folder\""));
         assert!(parse("[database]\nprivate = \"d\"\n").unwrap_err().contains("[policy] needs file"));
-        assert!(parse(&format!("{LEAST}[runner]\nlease = \"10ms\"\n")).unwrap_err().contains("at least 1 s"));
+        assert!(
+            parse(&format!("{MINIMAL_CONFIG}[runner]\nlease = \"10ms\"\n"))
+                .unwrap_err()
+                .contains("at least 1 s")
+        );
     }
 }

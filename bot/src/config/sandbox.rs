@@ -4,12 +4,12 @@ use ::sandbox::Sandbox;
 use std::time::Duration;
 
 /// Maximum duration of a command. Petrel waits five seconds for the result of a condition.
-const LONGEST: Duration = Duration::from_secs(4);
+const MAX_DEADLINE: Duration = Duration::from_secs(4);
 
 pub(super) fn check(sandbox: Sandbox) -> Result<Sandbox, String> {
-    if sandbox.limits.deadline > LONGEST {
+    if sandbox.limits.deadline > MAX_DEADLINE {
         let given = sandbox.limits.deadline.as_secs_f64();
-        let longest = LONGEST.as_secs();
+        let longest = MAX_DEADLINE.as_secs();
         return Err(format!("[sandbox.limits] deadline = {given} is too long; write at most {longest} s"));
     }
     match sandbox.read.iter().chain(&sandbox.write).find(|path| !path.is_absolute()) {

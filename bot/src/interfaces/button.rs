@@ -10,76 +10,76 @@ const SEND: &str = "send ";
 const SEND_WITH_REASON: &str = "send with reason ";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ButtonAction {
+pub enum ButtonPayload {
     /// Decides about the request or incident on the card.
     Decide(ButtonToken),
     /// Sends a command, as if the person had typed it.
     Send { line: String, wants_reason: bool },
 }
 
-impl ButtonAction {
+impl ButtonPayload {
     /// Returns the text for a button of a card. `None` if the button has no effect, or if the text
     /// has more than `most` characters.
     pub fn encoded(card: &Card, button: &Button, most: usize) -> Option<String> {
         let action = match &button.line {
-            Some(line) => ButtonAction::Send { line: line.clone(), wants_reason: button.wants_reason },
-            None => ButtonAction::Decide(ButtonToken::of(card, button)?),
+            Some(line) => ButtonPayload::Send { line: line.clone(), wants_reason: button.wants_reason },
+            None => ButtonPayload::Decide(ButtonToken::of(card, button)?),
         };
         let text = action.encode();
         let fits = text.encode_utf16().count() <= most;
-        (fits && ButtonAction::decode(&text) == Ok(action)).then_some(text)
+        (fits && ButtonPayload::decode(&text) == Ok(action)).then_some(text)
     }
 
     pub fn encode(&self) -> String {
         match self {
-            ButtonAction::Decide(token) => token.encode(),
-            ButtonAction::Send { line, wants_reason: true } => format!("{SEND_WITH_REASON}{line}"),
-            ButtonAction::Send { line, wants_reason: false } => format!("{SEND}{line}"),
+            ButtonPayload::Decide(token) => token.encode(),
+            ButtonPayload::Send { line, wants_reason: true } => format!("{SEND_WITH_REASON}{line}"),
+            ButtonPayload::Send { line, wants_reason: false } => format!("{SEND}{line}"),
         }
     }
 
     /// Parses the text of a button. Platforms can send any text, but a forged command can do no
     /// more than a typed one.
-    pub fn decode(text: &str) -> Result<ButtonAction, InvalidButtonToken> {
-        let send = |line: &str, wants_reason| Ok(ButtonAction::Send { line: line.into(), wants_reason });
+    pub fn decode(text: &str) -> Result<ButtonPayload, InvalidButtonToken> {
+        let send = |line: &str, wants_reason| Ok(ButtonPayload::Send { line: line.into(), wants_reason });
         match (text.strip_prefix(SEND_WITH_REASON), text.strip_prefix(SEND)) {
             (Some(line), _) => send(line, true),
             (_, Some(line)) => send(line, false),
-            (None, None) => ButtonToken::decode(text).map(ButtonAction::Decide),
+            (None, None) => ButtonToken::decode(text).map(ButtonPayload::Decide),
         }
     }
 
     pub fn wants_reason(&self) -> bool {
         match self {
-            ButtonAction::Decide(token) => token.wants_reason,
-            ButtonAction::Send { wants_reason, .. } => *wants_reason,
+            ButtonPayload::Decide(token) => token.wants_reason,
+            ButtonPayload::Send { wants_reason, .. } => *wants_reason,
         }
     }
 
     /// Whether the form asks for the name of the cluster.
     pub fn wants_typed(&self) -> bool {
-        matches!(self, ButtonAction::Decide(token) if token.wants_typed)
+        matches!(self, ButtonPayload::Decide(token) if token.wants_typed)
     }
 
     /// Returns a verb for the title of the form, such as `Approve`.
     pub fn verb(&self) -> String {
         draw::upper(match self {
-            ButtonAction::Decide(token) => &token.button,
-            ButtonAction::Send { .. } => "send",
+            ButtonPayload::Decide(token) => &token.button,
+            ButtonPayload::Send { .. } => "send",
         })
     }
 
     /// Returns the event for a click, with the texts that the person typed into the form.
     pub fn event(self, reason: Option<String>, typed: Option<String>) -> ChatEvent {
         match self {
-            ButtonAction::Decide(token) => ChatEvent::Click {
+            ButtonPayload::Decide(token) => ChatEvent::Click {
                 button: token.button,
                 request: token.request,
                 digest: token.digest.to_string(),
                 reason,
                 typed,
             },
-            ButtonAction::Send { line, .. } => ChatEvent::Line {
+            ButtonPayload::Send { line, .. } => ChatEvent::Line {
                 text: match reason {
                     Some(reason) => grammar::with_option(&line, "why", &reason),
                     None => line,
@@ -98,15 +98,15 @@ mod tests {
     fn a_button_can_send_a_command_with_a_reason() {
         let (card, line) = (Card::titled(Tone::Bad, "Not allowed"), "restart deploy/a.b -n shop -c eu");
         let button = Button { wants_reason: true, ..Button::command("send", "Send", line.into()) };
-        let text = ButtonAction::encoded(&card, &button, 100).unwrap();
-        let action = ButtonAction::decode(&text).unwrap();
+        let text = ButtonPayload::encoded(&card, &button, 100).unwrap();
+        let action = ButtonPayload::decode(&text).unwrap();
         assert!(action.wants_reason() && !action.wants_typed());
         let ChatEvent::Line { text } = action.event(Some("it hangs".into()), None) else {
             panic!("a decision")
         };
         assert_eq!(text, "restart --why=\"it hangs\" deploy/a.b -n shop -c eu");
-        assert_eq!(ButtonAction::encoded(&card, &button, 40), None, "Discord would reject the message");
+        assert_eq!(ButtonPayload::encoded(&card, &button, 40), None, "Discord would reject the message");
         let decision = Button::new("approve", "Approve", "primary");
-        assert_eq!(ButtonAction::encoded(&card, &decision, 100), None, "the card has no request");
+        assert_eq!(ButtonPayload::encoded(&card, &decision, 100), None, "the card has no request");
     }
 }

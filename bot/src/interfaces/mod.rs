@@ -1,7 +1,6 @@
 //! The interfaces for people and programs, such as Slack, the console and the HTTP API.
 
 pub mod api;
-mod attempts;
 pub(crate) mod bearer;
 mod button;
 pub mod check;

@@ -36,6 +36,8 @@ pub struct Undelivered {
     /// The delay before the next delivery to this room. If `None`, the outbox chooses the delay.
     pub after: Option<Duration>,
     pub kind: FailureKind,
+    /// Whether this attempt certainly posted no message. See [`Delivery::may_be_posted`].
+    pub posted_nothing: bool,
 }
 
 /// How the outbox continues after a failed delivery.
@@ -56,7 +58,7 @@ pub enum FailureKind {
 
 impl Undelivered {
     fn of(kind: FailureKind, why: impl ToString) -> Undelivered {
-        Undelivered { why: why.to_string(), after: None, kind }
+        Undelivered { why: why.to_string(), after: None, kind, posted_nothing: false }
     }
 
     /// Creates an error after which the outbox retries for a day.
@@ -66,7 +68,8 @@ impl Undelivered {
 
     /// Creates the error for a rate limit. `deliver` must return it instead of waiting.
     pub fn paced(wait: Duration) -> Undelivered {
-        Undelivered { after: Some(wait), ..Undelivered::of(FailureKind::Paced, "waiting for the rate limit") }
+        let paced = Undelivered::of(FailureKind::Paced, "waiting for the rate limit");
+        Undelivered { after: Some(wait), posted_nothing: true, ..paced }
     }
 
     /// Creates the error for a deleted message. The next delivery has no `message`.

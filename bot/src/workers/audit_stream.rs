@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 /// Interval between batches.
-const EVERY: Duration = Duration::from_secs(1);
+const BATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum delay before retrying after failures.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// Timeout for sending one batch.
@@ -41,7 +41,7 @@ pub async fn work(app: App) {
 }
 
 async fn send_all(app: &App, stream: &AuditStream) {
-    let mut ticker = Ticker::new(EVERY, &app.stop);
+    let mut ticker = Ticker::new(BATCH_INTERVAL, &app.stop);
     // Keep the position in memory too, so that a change in the database cannot stop the stream.
     let mut position = None;
     let mut last_batch = None;
@@ -50,7 +50,7 @@ async fn send_all(app: &App, stream: &AuditStream) {
         match send_next(app, stream, &mut position).await {
             Ok(sent) => {
                 failures = 0;
-                ticker.wait(if sent.is_some() { Duration::ZERO } else { EVERY });
+                ticker.wait(if sent.is_some() { Duration::ZERO } else { BATCH_INTERVAL });
                 last_batch = sent.or(last_batch);
             }
             Err(why) => {
@@ -59,7 +59,7 @@ async fn send_all(app: &App, stream: &AuditStream) {
                 if stream.secret.is_none() {
                     position = last_batch.or(position);
                 }
-                ticker.wait((EVERY * 2u32.pow(failures)).min(LONGEST_PAUSE));
+                ticker.wait((BATCH_INTERVAL * 2u32.pow(failures)).min(LONGEST_PAUSE));
                 failures = (failures + 1).min(6);
                 tracing::warn!(why, position, "could not send the audit log; trying again");
             }

@@ -12,7 +12,7 @@ use reqwest::redirect::Policy;
 use serde_json::json;
 use std::{collections::HashSet, time::Duration};
 
-const EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long Petrel keeps trying to post a decision.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
 /// The kind of the audit log entry for a decision that a pipeline has accepted.
@@ -29,7 +29,7 @@ async fn post_regularly(app: &App) {
         Ok(http) => http,
         Err(error) => return tracing::error!(%error, "cannot post decisions about approvals"),
     };
-    let mut ticker = Ticker::new(EVERY, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     let mut posted = HashSet::new();
     while ticker.next().await {
         if let Err(error) = post_all(app, &http, &mut posted, Timestamp::now()).await {

@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use ed25519_dalek::SigningKey;
 use jiff::Timestamp;
 use ledger::{Checkpoint, Ledger, Ticker};
+use prometheus_client::metrics::counter::Counter;
 use serde_json::json;
 use std::fs;
 use std::io::Write;
@@ -92,6 +93,15 @@ pub async fn write(
     Ok(Some((checkpoint, file)))
 }
 
+/// Tests that Petrel can write to `folder`, and leaves nothing behind. If the folder does not exist
+/// yet, tests the folder in which Petrel would create it.
+pub fn test_write(folder: &Path) -> std::io::Result<()> {
+    let existing = folder.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    let mut file = tempfile::tempfile_in(existing)?;
+    file.write_all(b"test\n")?;
+    file.sync_all()
+}
+
 /// Records a change of the signing key in the audit log. After this entry, `petrel audit verify`
 /// accepts no checkpoints of the old key.
 async fn record_new_key(ledger: &Ledger, key: &str, folder: &Path, now: Timestamp) -> Result<()> {
@@ -129,13 +139,13 @@ pub fn read_one(file: &Path) -> Result<Checkpoint> {
 }
 
 /// Writes a checkpoint at once and then every `audit.every`, in one replica at a time, until `stop`
-/// is cancelled.
-pub async fn keep(ledger: Ledger, audit: Audit, worker: String, stop: CancellationToken) {
-    let write = |_| write_regularly(&ledger, &audit, &stop);
+/// is cancelled. Counts failed attempts in `failures`.
+pub async fn keep(ledger: Ledger, audit: Audit, worker: String, failures: Counter, stop: CancellationToken) {
+    let write = |_| write_regularly(&ledger, &audit, &failures, &stop);
     ledger.alone("checkpoint", &worker, stop.cancelled(), write).await;
 }
 
-async fn write_regularly(ledger: &Ledger, audit: &Audit, stop: &CancellationToken) {
+async fn write_regularly(ledger: &Ledger, audit: &Audit, failures: &Counter, stop: &CancellationToken) {
     let mut last = 0;
     let mut ticker = Ticker::new(audit.every, stop);
     while ticker.next().await {
@@ -149,6 +159,7 @@ async fn write_regularly(ledger: &Ledger, audit: &Audit, stop: &CancellationToke
             Ok(None) if last == 0 => audit.every.min(NOTHING_YET),
             Ok(None) => audit.every,
             Err(error) => {
+                failures.inc();
                 tracing::warn!(
                     error = format!("{error:#}"),
                     "could not write a checkpoint of the audit log; trying again"
@@ -198,7 +209,7 @@ mod tests {
             ledger.seal().await.unwrap();
             let worker = format!("replica {position}");
             let stop = CancellationToken::new();
-            let writer = tokio::spawn(keep(ledger.clone(), audit.clone(), worker, stop));
+            let writer = tokio::spawn(keep(ledger.clone(), audit.clone(), worker, Counter::default(), stop));
             let written = async {
                 while !read(folder.path()).unwrap().iter().any(|checkpoint| checkpoint.seq == position) {
                     tokio::time::sleep(Duration::from_millis(10)).await;
@@ -209,6 +220,36 @@ mod tests {
             writer.abort();
             ledger.close().await;
         }
+    }
+
+    #[tokio::test]
+    async fn a_folder_that_cannot_be_written_fails_the_test_and_is_counted() {
+        let server = PrivatePostgres::join(&test_dir()).await.unwrap();
+        let (url, _) = server.database("checkpoint_failures").await.unwrap();
+        let keys = ledger::private::test_keys();
+        let ledger = Ledger::connect(&Connect { url, connections: 2, keys }).await.unwrap();
+        ledger.record("test", "test:x", None, &json!({}), Timestamp::now()).await.unwrap();
+        ledger.seal().await.unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let audit = Audit {
+            checkpoint_dir: folder.path().join("checkpoints"),
+            signing_key_file: folder.path().join("key"),
+            every: Duration::from_secs(3600),
+        };
+        test_write(&audit.checkpoint_dir).unwrap();
+        // A file in place of the folder also stops root.
+        fs::write(&audit.checkpoint_dir, "").unwrap();
+        assert!(test_write(&audit.checkpoint_dir).is_err());
+
+        let (failures, stop): (Counter, _) = (Counter::default(), CancellationToken::new());
+        let writer = tokio::spawn(keep(ledger, audit, "replica".into(), failures.clone(), stop));
+        let counted = async {
+            while failures.get() == 0 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(20), counted).await.expect("a failure");
+        writer.abort();
     }
 
     #[test]

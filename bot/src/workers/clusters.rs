@@ -39,8 +39,8 @@ pub async fn work(app: App) {
     }
 }
 
-/// Counts the clusters that do not respond, for the metrics. People may not use a cluster for days,
-/// but healing always needs it.
+/// Counts the clusters that do not respond or do not let Petrel watch, for the metrics. People may
+/// not use a cluster for days, but healing always needs it.
 pub async fn count_unreachable(app: App) {
     let mut ticker = Ticker::new(ASK_EVERY, &app.stop);
     ticker.wait(ASK_EVERY);
@@ -50,5 +50,8 @@ pub async fn count_unreachable(app: App) {
         // Stop waiting for a slow cluster when Petrel stops.
         let Some(answers) = app.stop.run_until_cancelled(asked).await else { return };
         app.metrics.unreachable_clusters(answers.iter().filter(|answers| !**answers).count());
+        let asked = join_all(clusters.iter().map(Cluster::missing_watch_rights));
+        let Some(missing) = app.stop.run_until_cancelled(asked).await else { return };
+        app.metrics.unwatchable_clusters(missing.iter().filter(|rights| !rights.is_empty()).count());
     }
 }

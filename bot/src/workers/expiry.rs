@@ -6,11 +6,11 @@ use jiff::Timestamp;
 use ledger::Ticker;
 use std::time::Duration;
 
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BATCH: u32 = 100;
 
 pub async fn work(app: App) {
-    let mut ticker = Ticker::new(EVERY, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
         match app.ledger.expire(Timestamp::now(), BATCH).await {
             Ok(0) => {}

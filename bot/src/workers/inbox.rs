@@ -167,7 +167,7 @@ async fn attempt(app: &App, inbound: &Inbound) -> Result<Handled, LedgerError> {
     };
     let is_refused = |request: &Request| request.state == RequestState::Refused;
     let is_for_author = match &reply {
-        Reply::Wrong(_) | Reply::Refused(_) => true,
+        Reply::PrivateError(_) | Reply::Refused(_) => true,
         Reply::Request(request) => is_refused(request),
         _ => false,
     };
@@ -177,12 +177,12 @@ async fn attempt(app: &App, inbound: &Inbound) -> Result<Handled, LedgerError> {
         app.ledger.remove_line(&inbound.key, &inbound.place).await?;
     }
     let handled = match reply {
-        Reply::Said(card) | Reply::Trouble(card)
+        Reply::Public(card) | Reply::PublicError(card)
             if !app.is_for_room(&inbound.place, &card.guard, inbound.at) =>
         {
             Handled::Private(access::only_for_you(*card))
         }
-        Reply::Said(card) | Reply::Trouble(card) => {
+        Reply::Public(card) | Reply::PublicError(card) => {
             app.ledger.say(&key(inbound), &inbound.place, None, &draw::json(&card)).await?;
             Handled::Shown
         }
@@ -210,7 +210,7 @@ async fn attempt(app: &App, inbound: &Inbound) -> Result<Handled, LedgerError> {
                 }
             }
         }
-        Reply::Private(card) | Reply::Wrong(card) => Handled::Private(*card),
+        Reply::Private(card) | Reply::PrivateError(card) => Handled::Private(*card),
         Reply::Refused(refusal) => Handled::Private(refused(app, inbound, &refusal).await?),
     };
     app.ledger.handled(inbound).await?;
@@ -254,7 +254,7 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
                 None => text.clone(),
                 Some(_) => match files::download(&app.config, &inbound.place, urls).await {
                     Ok(file) => format!("{text}\n{file}"),
-                    Err(why) => return Ok(Reply::wrong(Card::titled(Tone::Bad, why))),
+                    Err(why) => return Ok(Reply::private_error(Card::titled(Tone::Bad, why))),
                 },
             };
             let id = RequestId(inbound.id.0);
@@ -268,7 +268,7 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
         return Ok(Reply::private(not_for_room(room, button)));
     }
     let Some(action) = ButtonAction::of(button) else {
-        return Ok(Reply::wrong(Card {
+        return Ok(Reply::private_error(Card {
             text: Some("Open the request or incident in the console, or type `waiting`.".into()),
             ..Card::titled(Tone::Bad, "This button no longer works")
         }));

@@ -16,7 +16,7 @@ use ledger::{LedgerError, Ticker};
 use std::{collections::HashMap, time::Duration};
 use tokio::sync::Semaphore;
 
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How late a missed scheduled inspection may still start.
 const GRACE: TimeDelta = TimeDelta::hours(1);
 /// Maximum number of clusters that a process inspects at the same time. An inspection reads all
@@ -36,7 +36,7 @@ async fn run_when_due(app: &App) {
         tracing::warn!(%error, "could not end the findings of clusters that are no longer configured");
     }
     let mut done = LastRuns::new();
-    let mut ticker = Ticker::new(EVERY, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
         let due = match due(app, &mut done, Utc::now()).await {
             Ok(due) => due,

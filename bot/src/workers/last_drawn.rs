@@ -13,7 +13,7 @@ pub struct LastDrawn(Mutex<HashMap<(CardId, Place), (i64, u64)>>);
 
 impl LastDrawn {
     /// Maximum number of remembered cards.
-    const MOST: usize = 10_000;
+    const MAX_CARDS: usize = 10_000;
 
     /// Returns the chat message if it already shows exactly this card. Returns `None` if another
     /// replica has claimed the card since the last delivery, because it may have edited the
@@ -25,7 +25,7 @@ impl LastDrawn {
 
     pub fn keep(&self, delivery: &Delivery, card: &Card) {
         let mut known = self.lock();
-        if known.len() >= Self::MOST {
+        if known.len() >= Self::MAX_CARDS {
             known.clear();
         }
         known.insert((delivery.card, delivery.place.clone()), (delivery.token, digest(card)));
@@ -60,6 +60,7 @@ mod tests {
             version: token,
             message: message.map(String::from),
             reposted: false,
+            may_be_posted: false,
             attempts: 0,
             token,
         };

@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::{Ask, Decision, LedgerError, Related, Request, RequestId, Target, Ticker};
 use std::{collections::HashSet, time::Duration};
 
-const EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time after the end of a change in which Petrel still requests it on the next cluster.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
 
@@ -19,7 +19,7 @@ pub async fn work(app: App) {
 }
 
 async fn ask_regularly(app: &App) {
-    let mut ticker = Ticker::new(EVERY, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     let mut done = HashSet::new();
     while ticker.next().await {
         if let Err(error) = ask_all(app, &mut done, Timestamp::now()).await {

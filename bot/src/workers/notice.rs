@@ -146,8 +146,8 @@ async fn is_awaited(app: &App, view: &RequestView) -> Result<bool, LedgerError> 
     }
     // Post nothing if requesters cancelled their own requests. Schedules do this with old
     // proposals.
-    let Some(by) = request.cancelled_by() else { return Ok(true) };
-    Ok(app.gate.who(&by).await?.is_none_or(|who| who.person != request.ask.person))
+    let Some(by) = &request.cancel else { return Ok(true) };
+    Ok(app.gate.who(by).await?.is_none_or(|who| who.person != request.ask.person))
 }
 
 /// Posts one line in each room that shows the card of a request or an incident. An edit of the card

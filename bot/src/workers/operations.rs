@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 
 /// Label of objects whose request has ended. Petrel lists only objects without this label.
 const ENDED: &str = "petrel.dev/ended";
-const MOST: u32 = 1_000;
+const MAX_OPERATIONS: u32 = 1_000;
 /// Maximum number of new `Operation` objects per user and minute. Petrel handles further ones
 /// later.
 const PER_MINUTE: u32 = 100;
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before retrying if the cluster does not respond, or does not know the kind `Operation`.
 const AFTER_ERROR: Duration = Duration::from_secs(5);
 
@@ -30,7 +30,7 @@ pub async fn work(app: App, cluster: String) {
 }
 
 async fn look_regularly(app: &App, cluster: &str) {
-    let mut ticker = Ticker::new(EVERY, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     let mut logged = None;
     while ticker.next().await {
         let error = look(app, cluster).await.err().map(|error| error.to_string());
@@ -48,7 +48,7 @@ async fn look_regularly(app: &App, cluster: &str) {
 pub async fn look(app: &App, cluster: &str) -> Result<(), ClusterError> {
     let cluster = app.clusters.get(cluster)?;
     let selector = format!("!{ENDED}");
-    for object in cluster.list(API, KIND, None, Some(&selector), None, MOST).await? {
+    for object in cluster.list(API, KIND, None, Some(&selector), None, MAX_OPERATIONS).await? {
         if let Err(error) = handle(app, &cluster, &object).await {
             let (name, error) = (object["metadata"]["name"].as_str(), format!("{error:#}"));
             tracing::warn!(
@@ -109,7 +109,10 @@ async fn follow(app: &App, operation: &Operation, is_deleted: bool) -> Result<Va
         None => match answer_line(app, *id, actor, None, &key, line, now).await? {
             Reply::Request(request) => *request,
             Reply::Refused(refusal) => return Ok(ended("Refused", &refusal.to_string())),
-            Reply::Said(card) | Reply::Private(card) | Reply::Wrong(card) | Reply::Trouble(card) => {
+            Reply::Public(card)
+            | Reply::Private(card)
+            | Reply::PrivateError(card)
+            | Reply::PublicError(card) => {
                 return Ok(ended("NotPossible", &card.title));
             }
         },

@@ -206,7 +206,10 @@ async fn delivered(app: &App, delivery: &Delivery, message: &str, once: bool) ->
 }
 
 async fn failed(app: &App, delivery: &Delivery, undelivered: Undelivered) -> Result<(), LedgerError> {
-    let Undelivered { why, after, kind } = undelivered;
+    let Undelivered { why, after, kind, posted_nothing } = undelivered;
+    if posted_nothing && !delivery.may_be_posted {
+        app.ledger.posted_nothing(delivery).await?;
+    }
     let (card, place, attempts) = (delivery.card, &delivery.place, delivery.attempts);
     if kind == FailureKind::Paced {
         tracing::debug!(card.id = %card, %place, ?after, "a card waits for the rate limit");

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use ledger::{LedgerError, Retention, Ticker};
 use std::time::Duration;
 
-const EVERY: Duration = Duration::from_secs(3600);
+const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
 /// Delay after the start, so that other workers can use the database first.
 const FIRST: Duration = Duration::from_secs(60);
 /// Maximum number of rows per table in one transaction.
@@ -21,7 +21,7 @@ pub async fn work(app: App) {
 async fn prune_regularly(app: &App) {
     // Create the partition for today's events, which is missing if Petrel did not run for days.
     rotate_events(app).await;
-    let mut ticker = Ticker::new(EVERY, &app.stop);
+    let mut ticker = Ticker::new(PRUNE_INTERVAL, &app.stop);
     ticker.wait(FIRST);
     while ticker.next().await {
         rotate_events(app).await;

@@ -7,12 +7,12 @@ use jiff::Timestamp;
 use ledger::{Actor, LedgerError, PullRequest, PullState, Ticker};
 use std::time::Duration;
 
-const EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Checks pull requests until Petrel stops. All replicas share this work.
 pub async fn work(app: App) {
     let Ok(merge) = "git:merge".parse::<Actor>() else { return };
-    let mut ticker = Ticker::new(EVERY, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
         if let Err(error) = look(&app, &merge, Timestamp::now()).await {
             tracing::warn!(%error, "could not check open pull requests; trying again");

@@ -9,7 +9,7 @@ use crate::app::App;
 use crate::cards::{Card, Tone, draw};
 use crate::commands::answer::answer_line;
 use crate::commands::grammar::{Line, ParseContext, parse};
-use crate::commands::line::{guard, own_ask};
+use crate::commands::line::{ask_from_machine, guard};
 use crate::commands::reply::Reply;
 use crate::config::Scheduled;
 use actions::gate::{Explanation, Submitted};
@@ -19,14 +19,14 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, Decided, LedgerError, Related, Request, RequestFilter, RequestId, RequestState, Ticker};
 use std::{collections::HashMap, time::Duration};
 
-const EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How late a missed scheduled command may still run. Petrel runs only the newest missed command.
 const GRACE: TimeDelta = TimeDelta::minutes(30);
 /// How long Petrel does not repeat a denied or cancelled request, and reuses the card of an expired
 /// request.
-const REMEMBERED: SignedDuration = SignedDuration::from_hours(24);
+const REPEAT_COOLDOWN: SignedDuration = SignedDuration::from_hours(24);
 /// Maximum number of earlier requests for the same action and target that Petrel reads.
-const MOST: u32 = 20;
+const MAX_EARLIER_REQUESTS: u32 = 20;
 
 pub async fn work(app: App) {
     if !app.config.schedules.is_empty() {
@@ -36,7 +36,7 @@ pub async fn work(app: App) {
 
 async fn run_when_due(app: &App) {
     let mut done: HashMap<String, DateTime<Utc>> = HashMap::new();
-    let mut ticker = Ticker::new(EVERY, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
         let now = Utc::now();
         for scheduled in &app.config.schedules {
@@ -95,7 +95,7 @@ fn next<'a>(earlier: &'a [Request], actor: &Actor, now: Timestamp) -> ScheduleAc
         };
     }
     let last = earlier.iter().find(|request| request.ask.actor == *actor);
-    let Some(last) = last.filter(|last| now.duration_since(last.updated_at) < REMEMBERED) else {
+    let Some(last) = last.filter(|last| now.duration_since(last.updated_at) < REPEAT_COOLDOWN) else {
         return ScheduleAction::Ask;
     };
     match last.state {
@@ -127,7 +127,7 @@ pub async fn run(
     let filter = RequestFilter {
         action: Some(line.action.to_string()),
         targets: vec![line.target.key()],
-        limit: MOST,
+        limit: MAX_EARLIER_REQUESTS,
         ..RequestFilter::default()
     };
     let earlier = app.ledger.requests(&filter).await?;
@@ -138,7 +138,7 @@ pub async fn run(
         }
         return Ok(());
     }
-    let mut ask = own_ask(&scheduled.actor, key, line);
+    let mut ask = ask_from_machine(&scheduled.actor, key, line);
     ask.why = ask.why.or_else(|| Some(format!("schedule {}", scheduled.name)));
     let renewed = match next(&earlier, &scheduled.actor, now) {
         ScheduleAction::Skip(why) => {
@@ -190,10 +190,10 @@ async fn not_run(app: &App, scheduled: &Scheduled, why: &str, now: Timestamp) ->
 async fn answer(app: &App, scheduled: &Scheduled, key: &str, now: Timestamp) -> Result<(), LedgerError> {
     let Scheduled { actor, place, line, .. } = scheduled;
     let why = match answer_line(app, RequestId::new(), actor, None, key, line, now).await? {
-        Reply::Said(card) | Reply::Trouble(card) => {
+        Reply::Public(card) | Reply::PublicError(card) => {
             return app.ledger.say(key, place, None, &draw::json(&card)).await.map(drop);
         }
-        Reply::Private(card) | Reply::Wrong(card) => card.title,
+        Reply::Private(card) | Reply::PrivateError(card) => card.title,
         Reply::Refused(refusal) => refusal.to_string(),
         Reply::Request(_) => return Ok(()),
     };

@@ -9,7 +9,7 @@ use crate::access::guard::Guard;
 use crate::app::App;
 use crate::cards::{Card, Table, Tone, draw};
 use crate::commands::grammar::{Line, ParseContext, parse};
-use crate::commands::line::own_ask;
+use crate::commands::line::ask_from_machine;
 use actions::catalogue::{AppliedProposal, Due, PlanError, WatchResult};
 use actions::gate::Submitted;
 use jiff::{SignedDuration, Timestamp};
@@ -22,9 +22,9 @@ use std::collections::hash_map::Entry;
 use std::time::Duration;
 
 /// Maximum interval between checks. A short `[watch] after` makes checks more frequent.
-const EVERY: Duration = Duration::from_secs(60);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of changes that Petrel monitors, newest first.
-const MOST: u32 = 200;
+const MAX_MONITORED_CHANGES: u32 = 200;
 /// How long after the end of a schedule Petrel still restores the original floor (`minReplicas`),
 /// if no replica was running at the end.
 const MADE_UP: SignedDuration = SignedDuration::from_hours(24 * 30);
@@ -74,7 +74,7 @@ pub async fn work(app: App) {
 
 async fn look_regularly(app: &App) {
     let mut watching = Watching::default();
-    let every = (app.config.watch.after / 10).clamp(Duration::from_secs(1), EVERY);
+    let every = (app.config.watch.after / 10).clamp(Duration::from_secs(1), MAX_CHECK_INTERVAL);
     let mut ticker = Ticker::new(every, &app.stop);
     ticker.wait(every);
     while ticker.next().await {
@@ -89,7 +89,7 @@ pub async fn look(app: &App, watching: &mut Watching, now: Timestamp) -> Result<
     let filter = RequestFilter {
         states: vec![RequestState::Succeeded],
         action: Some("hpa".into()),
-        limit: MOST,
+        limit: MAX_MONITORED_CHANGES,
         ..RequestFilter::default()
     };
     let changes = app.ledger.requests(&filter).await?;
@@ -274,7 +274,7 @@ async fn ask(
         // Unreachable, because Petrel has parsed the same target for the proposal.
         Ok(_) | Err(_) => return Ok(RollbackRequest::NoPlan),
     };
-    let mut ask = own_ask(&actor(request), key.to_string(), parsed);
+    let mut ask = ask_from_machine(&actor(request), key.to_string(), parsed);
     ask.why = Some(why.to_string());
     Ok(match app.gate.submit(ask, &Related::Nothing, now).await? {
         Submitted::Request { request, .. } => RollbackRequest::Request(request),

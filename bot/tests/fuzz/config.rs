@@ -4,7 +4,7 @@ use crate::mutant::{assert_inside, fuzz};
 use bot::config::{Config, ConfigError};
 use std::path::Path;
 
-const LEAST: &str = "[database]\nprivate = \"data\"\n[policy]\nfile = \"policy.toml\"\n";
+const MINIMAL_CONFIG: &str = "[database]\nprivate = \"data\"\n[policy]\nfile = \"policy.toml\"\n";
 
 /// The example from the documentation, which contains all settings.
 const COMPLETE: &str = include_str!("../../../docs/petrel.example.toml");
@@ -21,10 +21,10 @@ fn environment(name: &str) -> Option<String> {
 #[test]
 fn a_configuration_is_valid_or_refused_with_a_position() {
     let file = Path::new("/nowhere/petrel.toml");
-    for good in [LEAST, COMPLETE] {
+    for good in [MINIMAL_CONFIG, COMPLETE] {
         Config::parse(file, good, &environment).unwrap_or_else(|error| panic!("a seed is refused: {error}"));
     }
-    fuzz!(&[LEAST, COMPLETE], |text: &str| match Config::parse(file, text, &environment) {
+    fuzz!(&[MINIMAL_CONFIG, COMPLETE], |text: &str| match Config::parse(file, text, &environment) {
         Err(ConfigError::Syntax { line, column, .. }) => assert_inside(text, line, column),
         Err(error) => assert!(error.to_string().starts_with("/nowhere/petrel.toml: "), "{error}"),
         Ok(config) => {

@@ -21,7 +21,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Approved changes start late
-          description: "{{ $value | humanizePercentage }} of changes start later than 1 s after their approval. Changes of the same target wait for each other; otherwise add replicas, or raise [runner] concurrency."
+          description: "{{ $value | humanizePercentage }} of changes start later than 1 s after their approval. Changes of the same target wait for each other; otherwise raise the chart value `replicas` or [runner] concurrency."
 
       - alert: PetrelRunUnknown
         expr: max(petrel_unknown_runs) > 0
@@ -55,7 +55,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Approved changes do not start
-          description: "{{ $value }} changes wait for a worker. Add replicas, raise [runner] concurrency, or look for changes that hang."
+          description: "{{ $value }} changes wait for a worker. Raise the chart value `replicas` or [runner] concurrency, or look for changes that hang."
 
       - alert: PetrelCardsNotDelivered
         expr: min_over_time(max(petrel_undelivered_cards)[10m:30s]) > 0
@@ -110,6 +110,14 @@ groups:
           summary: Petrel cannot reach a cluster
           description: "{{ $value }} clusters do not answer. Until they do, Petrel cannot change or heal them. `petrel check` names the cluster and the reason."
 
+      - alert: PetrelCannotWatchCluster
+        expr: max(petrel_unwatchable_clusters) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Petrel lacks the rights to watch a cluster
+          description: "In {{ $value }} watched clusters, Petrel may not list or watch pods, nodes or events, so it misses problems there. `petrel check` names the cluster and the rights."
+
       - alert: PetrelFileRefused
         expr: max by (file) (petrel_refused_files) > 0
         for: 5m
@@ -125,6 +133,14 @@ groups:
         annotations:
           summary: New entries of the audit log are not sealed
           description: "The oldest one is {{ $value | humanizeDuration }} old. Until they are sealed, `petrel audit verify` cannot prove them. Petrel's log says why."
+
+      - alert: PetrelCheckpointsNotWritten
+        expr: sum(increase(petrel_checkpoint_failures_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Petrel cannot write checkpoints of the audit log
+          description: "Without checkpoints, nobody would notice if the newest entries were deleted. Look at the volume of [audit] checkpoint_dir. Petrel's log says why writing fails."
 
       - alert: PetrelAuditLogNotSent
         expr: min(petrel_audit_stream_delay_seconds) > 300

@@ -120,8 +120,8 @@ spec:
                     properties:
                       restart_all:
                         description: >-
-                          Also restart workloads that mount it as a volume, and so see the new values
-                          without a restart
+                          Also restart workloads that mount it as a volume. By default they get the new
+                          files without a restart
                         type: boolean
                       target:
                         description: The target in the namespace of this object, such as deploy/checkout
@@ -466,7 +466,9 @@ spec:
                       pipeline
                     properties:
                       callback:
-                        description: An address in [approvals] callbacks that gets the decision
+                        description: >-
+                          URL that receives the decision. It must start with a URL in [approvals]
+                          callbacks
                         type: string
                       details:
                         description: What people need to know for the decision

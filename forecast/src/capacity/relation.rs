@@ -35,7 +35,7 @@ pub enum NoRelation {
     },
 }
 
-const LEAST: usize = 24;
+const MIN_SAMPLES: usize = 24;
 /// Number of reweighting rounds. The weights usually converge much earlier.
 const ROUNDS: usize = 20;
 /// Residuals beyond this number of standard deviations get less weight.
@@ -63,8 +63,8 @@ impl Relation {
         let valid = |value: f64| value.is_finite() && value >= 0.0;
         let samples = samples.iter().filter(|(l, n, r)| valid(*l) && valid(*n) && valid(*r) && *n > 0.0);
         let samples: Vec<[f64; 3]> = samples.map(|&(l, n, r)| [l, n, r]).collect();
-        if samples.len() < LEAST {
-            return Err(NoRelation::TooFew { have: samples.len(), need: LEAST });
+        if samples.len() < MIN_SAMPLES {
+            return Err(NoRelation::TooFew { have: samples.len(), need: MIN_SAMPLES });
         }
         let mut samples = Array2::from(samples);
         let largest = samples.fold_axis(Axis(0), 0.0, |most: &f64, value| most.max(*value));

@@ -137,14 +137,14 @@ pub struct SizeAdvice {
 }
 
 /// Petrel recommends nothing if the history is shorter than this.
-pub const LEAST: Duration = Duration::from_secs(24 * 3600);
+pub const MIN_HISTORY: Duration = Duration::from_secs(24 * 3600);
 
 /// Recommends a request and a limit. Returns `None` if the history is shorter than a day.
 /// `now` is the current `(request, limit)` of the container.
 /// A CPU limit keeps its ratio to the request, as in the recommender.
 /// A memory limit is above the highest usage. The request is never below `least`.
 pub fn advise(seen: &Histogram, now: (Option<f64>, Option<f64>), least: f64) -> Option<SizeAdvice> {
-    if seen.oldest < LEAST || seen.total < EPSILON {
+    if seen.oldest < MIN_HISTORY || seen.total < EPSILON {
         return None;
     }
     let days = seen.oldest.as_secs_f64() / 86_400.0;

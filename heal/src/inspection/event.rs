@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Findings of at least this severity become events.
 const SERIOUS: u8 = 4;
 /// Maximum number of new events per inspection, so that people are not flooded.
-const MOST: usize = 50;
+const MAX_NEW_EVENTS: usize = 50;
 const WORKLOADS: [&str; 5] = ["Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"];
 /// The label that contains the name of the check.
 const CHECK: &str = "check";
@@ -71,7 +71,8 @@ pub async fn report(
     for (result, group) in results.iter().flat_map(|one| one.findings.iter().map(move |group| (one, group))) {
         for found in group.objects.iter().filter(|found| !accepted.contains(&found.id)) {
             present.insert(found.id);
-            if group.advice.severity >= SERIOUS && !reported.contains(&found.id) && new.len() < MOST {
+            if group.advice.severity >= SERIOUS && !reported.contains(&found.id) && new.len() < MAX_NEW_EVENTS
+            {
                 new.push(new_event(event(cluster, &result.check, &group.advice, found, now)));
             }
         }

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of objects to store for each problem.
-const MOST: usize = 1_000;
+const MAX_OBJECTS_PER_PROBLEM: usize = 1_000;
 
 /// The latest result of a check in a cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -101,7 +101,7 @@ impl CheckResult {
             let group = groups
                 .entry(group)
                 .or_insert_with(|| Findings { advice: one.advice.into_owned(), objects: Vec::new() });
-            if group.objects.len() < MOST {
+            if group.objects.len() < MAX_OBJECTS_PER_PROBLEM {
                 group.objects.push(object);
             }
         }

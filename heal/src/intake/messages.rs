@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 use patrol::{
-    patterns::{MOST, merge, nearest, pattern},
+    patterns::{MAX_PATTERNS, merge, nearest, pattern},
     report::{Finding, NEW_ERROR, Patterns},
     rule::LogSource,
 };
@@ -159,7 +159,7 @@ impl Messages {
     /// Adds a message that [`Messages::find`] did not find, and returns its index. If there are too
     /// many messages, removes the least recently written message.
     fn add(&mut self, text: String, is_error: bool, first: Timestamp, source: &LogSource) -> usize {
-        if self.messages.len() >= MOST {
+        if self.messages.len() >= MAX_PATTERNS {
             let last = |message: &LogMessage| {
                 message.counts.keys().next_back().copied().unwrap_or(message.first.as_second())
             };
@@ -264,13 +264,13 @@ mod tests {
     #[test]
     fn a_message_stays_known_after_others_were_forgotten() {
         let mut known = Messages::default();
-        for number in 0..MOST + 50 {
+        for number in 0..MAX_PATTERNS + 50 {
             let word: String = number.to_string().bytes().map(|digit| char::from(digit + 49)).collect();
             known.learn(&wrote("a", &format!("{word} {word}"), 1, at(0)), at(number as i64 * 10));
         }
         known.learn(&wrote("a", "order of ann placed", 1, at(0)), at(5000));
         known.learn(&wrote("a", "order of bob placed", 1, at(0)), at(5000));
-        assert_eq!(known.messages.len(), MOST);
+        assert_eq!(known.messages.len(), MAX_PATTERNS);
         assert!(known.messages.iter().any(|message| message.text == "order of <*> placed"));
     }
 

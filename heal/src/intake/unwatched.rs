@@ -13,11 +13,11 @@ use std::time::Duration;
 
 /// Duration of the lease. It is long enough to close the problems of one cluster.
 const LEASE: Duration = Duration::from_secs(10);
-const EVERY: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Closes the problems of unwatched clusters until the process stops.
 pub async fn work(healer: Healer) {
-    let mut ticker = Ticker::new(EVERY, &healer.stop);
+    let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop);
     while ticker.next().await {
         if let Err(error) = close(&healer, Timestamp::now()).await {
             tracing::warn!(%error, "could not check for clusters that are no longer watched; trying again");

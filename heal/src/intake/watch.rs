@@ -109,7 +109,7 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64) -> String {
         // While the database is unavailable, do not read more changes. The cluster keeps them.
         while let Err(error) = ledger.store_inventory(name, &mut inventory, Timestamp::now()).await {
             tracing::warn!(%error, cluster = name, "could not store the inventory of a cluster");
-            if !error.is_passing() {
+            if !error.is_transient() {
                 break;
             }
             tokio::time::sleep(RETRY).await;
@@ -135,7 +135,7 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64) -> String {
 async fn store_events(healer: &Healer, events: &[ClusterEvent]) {
     while let Err(error) = healer.ledger.store_cluster_events(events, Timestamp::now()).await {
         tracing::warn!(%error, "could not store the events of a cluster");
-        if !error.is_passing() {
+        if !error.is_transient() {
             return;
         }
         tokio::time::sleep(RETRY).await;

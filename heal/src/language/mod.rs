@@ -49,5 +49,5 @@ pub(crate) use problem::shown;
 pub const LONGEST_FILE: usize = 1024 * 1024;
 pub const LONGEST_PATTERN: usize = 1024;
 /// Maximum nesting depth of parentheses and `not`.
-pub const DEEPEST: usize = 32;
+pub const MAX_DEPTH: usize = 32;
 pub const MOST_PROBLEMS: usize = 25;

@@ -19,7 +19,7 @@ const OPERATIONS: [(FormulaOperation, &str, u8); 12] = [
 
 pub(super) const NOT: u8 = 3;
 /// The precedence of names, function calls and brackets.
-pub(super) const STRONGEST: u8 = 6;
+pub(super) const MAX_PRECEDENCE: u8 = 6;
 
 fn entry(operation: FormulaOperation) -> &'static (FormulaOperation, &'static str, u8) {
     OPERATIONS.iter().find(|entry| entry.0 == operation).expect("every operation is in the list")

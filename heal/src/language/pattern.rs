@@ -5,7 +5,7 @@ use super::{LONGEST_PATTERN, problem::shown};
 use regex::{Regex, RegexBuilder};
 
 /// Maximum size of a compiled regular expression in bytes. For example, `\w{1000}` is too large.
-const LARGEST: usize = 256 * 1024;
+const MAX_REGEX_BYTES: usize = 256 * 1024;
 
 /// Compiles an expression that can match anywhere in a text. Errors are one-line messages for
 /// users.
@@ -13,16 +13,19 @@ pub fn search(pattern: &str) -> Result<Regex, String> {
     if pattern.len() > LONGEST_PATTERN {
         return Err(format!("a regular expression can have at most {LONGEST_PATTERN} bytes"));
     }
-    RegexBuilder::new(pattern).size_limit(LARGEST).dfa_size_limit(LARGEST).nest_limit(50).build().map_err(
-        |error| match error {
+    RegexBuilder::new(pattern)
+        .size_limit(MAX_REGEX_BYTES)
+        .dfa_size_limit(MAX_REGEX_BYTES)
+        .nest_limit(50)
+        .build()
+        .map_err(|error| match error {
             regex::Error::CompiledTooBig(_) => "too many or too large repetitions".into(),
             error => {
                 let words = error.to_string();
                 let last = words.lines().last().unwrap_or_default();
                 shown(last.trim_start_matches("error: "))
             }
-        },
-    )
+        })
 }
 
 /// Compiles an expression that must match the whole text, as label matchers in Prometheus do.
@@ -31,8 +34,8 @@ pub fn whole(pattern: &str) -> Result<Regex, String> {
     // Otherwise the invalid expression `a)(b` would become valid.
     search(pattern)?;
     RegexBuilder::new(&format!("^(?s:{pattern})$"))
-        .size_limit(LARGEST)
-        .dfa_size_limit(LARGEST)
+        .size_limit(MAX_REGEX_BYTES)
+        .dfa_size_limit(MAX_REGEX_BYTES)
         .nest_limit(52)
         .build()
         .map_err(|_| "too many or too large repetitions".into())

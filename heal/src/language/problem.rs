@@ -133,13 +133,13 @@ impl Problems {
 
 /// Prepares a text from a rule file for messages: truncates it, and escapes control characters.
 pub(crate) fn shown(text: &str) -> String {
-    const LONGEST: usize = 60;
+    const MAX_SHOWN_CHARS: usize = 60;
     let escaped = |c: char| match c {
         '"' | '\'' => vec![c],
         c => c.escape_debug().collect(),
     };
-    let mut shown: String = text.chars().take(LONGEST).flat_map(escaped).collect();
-    if text.chars().nth(LONGEST).is_some() {
+    let mut shown: String = text.chars().take(MAX_SHOWN_CHARS).flat_map(escaped).collect();
+    if text.chars().nth(MAX_SHOWN_CHARS).is_some() {
         shown.push('…');
     }
     shown

@@ -20,13 +20,13 @@ use std::time::{Duration, Instant};
 use tokio_util::task::TaskTracker;
 
 /// How often to measure the objectives.
-const EVERY: Duration = Duration::from_secs(60);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(60);
 /// How soon to try again if Prometheus does not answer.
 const AGAIN: Duration = Duration::from_secs(10);
 /// How often to check whether the rules or the clusters have changed.
 const LOOK: Duration = Duration::from_secs(2);
 /// How often each replica reads the measurements from the database.
-const READ: Duration = Duration::from_secs(10);
+const READ_INTERVAL: Duration = Duration::from_secs(10);
 
 pub fn start(healer: &Healer, tasks: &TaskTracker) {
     tasks.spawn(supervise(healer.clone(), |healer| async move {
@@ -34,7 +34,7 @@ pub fn start(healer: &Healer, tasks: &TaskTracker) {
         healer.ledger.alone("objectives", &healer.worker, healer.stop.cancelled(), work).await;
     }));
     tasks.spawn(supervise(healer.clone(), |healer| async move {
-        let mut ticker = Ticker::new(READ, &healer.stop);
+        let mut ticker = Ticker::new(READ_INTERVAL, &healer.stop);
         while ticker.next().await {
             read(&healer).await;
         }
@@ -110,7 +110,7 @@ async fn measure_regularly(healer: &Healer, cluster: &str) {
             tracing::warn!(%error, cluster, "could not store the objectives of a cluster; trying again");
             false
         });
-        next = Some((began + if is_measured { EVERY } else { AGAIN }, rules));
+        next = Some((began + if is_measured { MEASURE_INTERVAL } else { AGAIN }, rules));
     }
 }
 

@@ -26,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum number of new log messages to show.
 const MESSAGES: usize = 3;
 /// The period that the card shows, and the time between two values of the metric.
-const SHOWN: Duration = Duration::from_secs(3600);
+const EVIDENCE_PERIOD: Duration = Duration::from_secs(3600);
 const STEP: Duration = Duration::from_secs(60);
 /// Petrel draws no chart if the metric has fewer values than this.
 const MIN_POINTS: usize = 5;
@@ -106,7 +106,7 @@ async fn look(healer: &Healer, event: &Event, now: Timestamp) -> Seen {
 /// Leaves out messages that already have their own incident.
 async fn new_messages(healer: &Healer, place: String, now: Timestamp) -> Vec<String> {
     let known = Messages::read(healer.ledger.log_messages(&place).await.unwrap_or_default());
-    let new = known.new_since(now - SHOWN).into_iter().filter(|message| !message.is_reported());
+    let new = known.new_since(now - EVIDENCE_PERIOD).into_iter().filter(|message| !message.is_reported());
     new.take(MESSAGES).map(|LogMessage { text, .. }| format!("New message: {text}")).collect()
 }
 
@@ -130,7 +130,7 @@ async fn metric(healer: &Healer, cluster: &Cluster, event: &Event, now: Timestam
             (format!("{} {}: CPU cores in use", workload.kind, workload.name), cpu.promql, None)
         }
     };
-    let measured = prometheus.line(&query, Range::before(now, SHOWN, STEP)).await.ok()?;
+    let measured = prometheus.line(&query, Range::before(now, EVIDENCE_PERIOD, STEP)).await.ok()?;
     if measured.data.len() < MIN_POINTS {
         return None;
     }

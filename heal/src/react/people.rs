@@ -2,7 +2,7 @@
 
 use super::since::since;
 use crate::healer::Healer;
-use crate::incident::{Group, Matcher, Refusal, Silence};
+use crate::incident::{Group, IncidentRefusal, Matcher, Silence};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, HealingChange, HealingEntry, HealingState, IncidentId, Person, Result};
 use serde_json::json;
@@ -23,7 +23,7 @@ pub enum Intervention {
 pub enum Intervened {
     Done,
     NotFound,
-    Refused(Refusal),
+    Refused(IncidentRefusal),
 }
 
 pub async fn intervene(
@@ -55,7 +55,7 @@ fn apply(
     intervention: &Intervention,
     silence: Uuid,
     now: Timestamp,
-) -> Result<HealingChange, Refusal> {
+) -> Result<HealingChange, IncidentRefusal> {
     let id = incident.id;
     let entry = |kind, body| HealingEntry { kind, actor: actor.to_string(), request: None, body };
     let by_person = json!({ "incident": id, "person": person });

@@ -10,14 +10,15 @@ use serde_json::json;
 use std::time::Duration;
 
 /// How often to check whether an alert storm has ended.
-const EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum time between two checks while incidents change.
 const GATHER: Duration = Duration::from_secs(1);
 
 /// Checks for alert storms until the process stops.
 pub async fn work(healer: Healer) {
     let wakes = healer.ledger.wakes();
-    let mut ticker = Ticker::new(EVERY, &healer.stop).woken_by(wakes, |wake| *wake == Wake::Incident, GATHER);
+    let mut ticker =
+        Ticker::new(CHECK_INTERVAL, &healer.stop).woken_by(wakes, |wake| *wake == Wake::Incident, GATHER);
     while ticker.next().await {
         let clusters = healer.ledger.unhealthy_clusters().await.unwrap_or_else(|error| {
             tracing::warn!(%error, "could not check for alert storms; trying again");

@@ -134,6 +134,10 @@ fn formula(term: &Term) -> Formula {
 /// Converts a number to JSON.
 /// Whole numbers become integers, because Kubernetes rejects `3.0` replicas.
 fn number(number: f64) -> Value {
-    const LARGEST: f64 = 9_007_199_254_740_992.0;
-    if number.fract() == 0.0 && number.abs() < LARGEST { json!(number as i64) } else { json!(number) }
+    const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
+    if number.fract() == 0.0 && number.abs() < MAX_EXACT_INTEGER {
+        json!(number as i64)
+    } else {
+        json!(number)
+    }
 }

@@ -1,7 +1,7 @@
 //! Tests the limits and the circuit breakers of rules (G8).
 
 use super::*;
-use heal::incident::{Brake, Braked, Caps, HealingAttempt, Refusal, past};
+use heal::incident::{Brake, Braked, Caps, HealingAttempt, IncidentRefusal, past};
 use heal::language::ast::LimitScope;
 use proptest::{collection::vec, prelude::*};
 
@@ -28,7 +28,7 @@ fn three_ineffective_healings_block_the_rule_until_a_person_unblocks_it() {
     stored(&brake);
     let brake = brake.unblock("ann", at(20_000)).unwrap();
     assert_eq!(brake.lifted, Some(("ann".into(), at(20_000))));
-    assert_eq!(brake.clone().unblock("ann", at(20_001)).unwrap_err(), Refusal::NotBlocked);
+    assert_eq!(brake.clone().unblock("ann", at(20_001)).unwrap_err(), IncidentRefusal::NotBlocked);
     assert!(healing(brake, 6, true).is_ok());
 }
 
@@ -83,7 +83,7 @@ fn one_healing_at_a_time_with_a_pause_after_each() {
     let ended = began.clone().end(true, at(100)).unwrap();
     assert_eq!(ended.allows(at(399)), Err(Braked::Cooling { until: at(400) }));
     assert_eq!(ended.allows(at(400)), Ok(()));
-    assert_eq!(ended.end(true, at(100)).unwrap_err(), Refusal::NoHealing);
+    assert_eq!(ended.end(true, at(100)).unwrap_err(), IncidentRefusal::NoHealing);
     let denied = began.abandon(at(50)).unwrap();
     assert_eq!((denied.ineffective, denied.allows(at(60)).is_err()), (0, true));
     assert!(denied.allows(at(350)).is_ok());

@@ -1,7 +1,7 @@
 //! Tests the life cycle of incidents.
 
 use super::*;
-use heal::incident::{Change, End, HealingResult, Refusal};
+use heal::incident::{Change, End, HealingResult, IncidentRefusal};
 use proptest::{collection::vec, prelude::*};
 
 /// Returns the incident after one of its alerts has ended.
@@ -49,7 +49,7 @@ fn an_incident_ends_with_its_last_alert() {
     let found = (incident.times.began, incident.times.detected, incident.times.recovered);
     assert_eq!(found, (at(0), at(10), Some(at(200))));
     stored(&incident);
-    assert_eq!(incident.clone().take("ann", at(300)).unwrap_err(), Refusal::Ended);
+    assert_eq!(incident.clone().take("ann", at(300)).unwrap_err(), IncidentRefusal::Ended);
     let (next, _) = joined(incident, &firing("B", "checkout", 400), 400);
     assert_eq!(
         (next.id, next.end),
@@ -123,7 +123,7 @@ fn only_one_person_can_take_over_an_incident_until_it_is_handed_back() {
     let refused = incident.clone().take("bob", at(21)).unwrap_err();
     assert_eq!(refused.to_string(), "ann has already taken over the incident");
     let free = incident.clone().give_back().unwrap();
-    assert_eq!(free.clone().give_back().unwrap_err(), Refusal::NotTaken);
+    assert_eq!(free.clone().give_back().unwrap_err(), IncidentRefusal::NotTaken);
     assert_eq!(over(incident, &alert, 60).end, Some(End::TakenOver { by: "ann".into() }));
     assert_eq!(
         over(free.escalate("#oncall").unwrap(), &alert, 60).end,
@@ -136,9 +136,9 @@ fn a_result_for_an_unknown_or_ended_healing_is_refused() {
     let (incident, _) = open(&firing("A", "checkout", 0), 10);
     let incident = incident.proposed("r", request_id(7), at(20)).unwrap();
     let late = |incident: Incident, request| incident.concluded(request, HealingResult::Effective, at(30));
-    assert_eq!(late(incident.clone(), request_id(8)).unwrap_err(), Refusal::NoHealing);
+    assert_eq!(late(incident.clone(), request_id(8)).unwrap_err(), IncidentRefusal::NoHealing);
     let incident = late(incident, request_id(7)).unwrap();
-    assert_eq!(late(incident, request_id(7)).unwrap_err(), Refusal::NoHealing);
+    assert_eq!(late(incident, request_id(7)).unwrap_err(), IncidentRefusal::NoHealing);
 }
 
 #[derive(Clone, Debug)]
@@ -179,7 +179,7 @@ proptest! {
         let mut alerts = std::collections::BTreeMap::from([(0, alert)]);
         for (second, step) in (1..).zip(moves) {
             let before = incident.clone();
-            let after: Result<Incident, Refusal> = match step {
+            let after: Result<Incident, IncidentRefusal> = match step {
                 Move::Fire(n) | Move::Resolve(n) => {
                     let event = match step {
                         Move::Fire(_) => firing(&format!("A{n}"), "checkout", second),
@@ -206,7 +206,7 @@ proptest! {
             if before.end.is_some() {
                 // An ended incident never changes. A new alert opens another incident.
                 let as_it_was = match after {
-                    Err(refusal) => refusal == Refusal::Ended,
+                    Err(refusal) => refusal == IncidentRefusal::Ended,
                     Ok(after) => after == before || after.id != before.id,
                 };
                 prop_assert!(as_it_was);

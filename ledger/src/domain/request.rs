@@ -139,7 +139,7 @@ pub struct Request {
     pub note: Option<String>,
     /// The request can never run after this time (G2). Set while it is awaiting or approved.
     pub expires_at: Option<Timestamp>,
-    /// Who cancelled the running request. The runner stops at the next safe point.
+    /// Who cancelled the request. If it is running, the runner stops at the next safe point.
     pub cancel: Option<Actor>,
     /// Whether a runner has signed the success. Others can write `state` to the database (G10), so
     /// code that acts on a success must check this instead.
@@ -152,8 +152,6 @@ pub struct Request {
 /// How long an approved request waits for a worker, in seconds. Waiting for the end of a freeze or
 /// for the planned start does not count.
 pub const APPROVAL_LASTS_S: i64 = 15 * 60;
-
-const CANCELLED_BY: &str = "cancelled by ";
 
 /// How a run ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -216,7 +214,10 @@ impl Request {
         if is_asker || self.ask.started_by() == Some(&vote.person.0) {
             return Err(Refusal::OwnRequest);
         }
-        if vote.digest != self.digest {
+        // A typed vote names no plan, and may have waited in the inbox since an earlier one.
+        let is_older = self.revision > 1
+            && self.expires_at.is_some_and(|end| later(vote.at, quorum.within_s.into()) < end);
+        if vote.digest != self.digest || is_older {
             return Err(Refusal::PlanChanged);
         }
         if !vote.is_entitled(quorum) {
@@ -246,25 +247,19 @@ impl Request {
         })
     }
 
-    /// Cancels the request. If it is already running, sets `cancel`, and the runner stops at the
-    /// next safe point.
+    /// Cancels the request. If it is already running, the runner stops at the next safe point.
     pub fn cancel(self, by: &Actor, why: Option<&str>, now: Timestamp) -> Result<Request, Refusal> {
         self.in_time(now)?;
-        let note = Some(with_reason(format!("{CANCELLED_BY}{by}"), why));
+        let note = Some(with_reason(format!("cancelled by {by}"), why));
         match (self.state, &self.cancel) {
             (RequestState::Awaiting | RequestState::Approved, _) => {
-                Ok(self.to(RequestState::Cancelled, note, now))
+                Ok(Request { cancel: Some(by.clone()), ..self.to(RequestState::Cancelled, note, now) })
             }
             (RequestState::Running | RequestState::Verifying, None) => {
                 Ok(Request { cancel: Some(by.clone()), note, updated_at: to_the_microsecond(now), ..self })
             }
             _ => Err(self.too_late(now)),
         }
-    }
-
-    /// Returns who has cancelled the request.
-    pub fn cancelled_by(&self) -> Option<Actor> {
-        self.note.as_deref()?.strip_prefix(CANCELLED_BY)?.split(": ").next()?.parse().ok()
     }
 
     /// Expires a request that has waited too long for approval or for a worker. `wait` is the

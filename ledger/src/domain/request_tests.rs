@@ -158,6 +158,8 @@ fn a_new_plan_needs_new_votes() {
     let running = approved().start(at(1)).unwrap();
     let again = running.clone().replan(shown(&plan), decision.clone(), "policy-2".into(), at(2)).unwrap();
     assert_eq!((again.state, again.revision, again.expires_at), (RequestState::Awaiting, 2, Some(at(602))));
+    let typed_before = Vote { digest: again.digest, at: at(1), ..vote("bob") };
+    assert_eq!(again.clone().vote(&[], &typed_before), Err(Refusal::PlanChanged));
     assert_eq!(again.vote(&[], &vote("bob")), Err(Refusal::PlanChanged));
 
     let stopping = running.cancel(&bob(), None, at(2)).unwrap();

@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use sha2::{Digest, Sha256};
 
 /// How long Petrel keeps an uploaded chart.
-pub(super) const KEPT: SignedDuration = SignedDuration::from_hours(24);
+pub(super) const RETENTION: SignedDuration = SignedDuration::from_hours(24);
 /// Maximum number of stored charts per person.
 pub const MOST_CHARTS: i64 = 20;
 

@@ -10,17 +10,17 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// Events older than this are not stored, because there may be no partition for them.
-const OLDEST: SignedDuration = SignedDuration::from_hours(24);
+const MAX_EVENT_AGE: SignedDuration = SignedDuration::from_hours(24);
 /// A search reads the events of this period first. Most searches find enough there, and planning a
 /// query for all partitions takes longer than running it.
-const NEWEST: SignedDuration = SignedDuration::from_hours(12);
+const FIRST_SEARCH_PERIOD: SignedDuration = SignedDuration::from_hours(12);
 
 impl Ledger {
     /// Stores events in one statement. A repeated event updates its row of the same day.
     pub async fn store_cluster_events(&self, events: &[ClusterEvent], now: Timestamp) -> Result<()> {
         // Sort the rows, so that two replicas lock them in the same order.
         let mut rows = BTreeMap::new();
-        for event in events.iter().filter(|event| event.last > now - OLDEST) {
+        for event in events.iter().filter(|event| event.last > now - MAX_EVENT_AGE) {
             let last = event.last.min(now);
             let (day, series) = (utc(last).date_naive().to_string(), series(event));
             let mut row = json!(ClusterEvent { last, first: event.first.min(last), ..event.clone() });
@@ -46,10 +46,10 @@ impl Ledger {
     /// Finds events, newest first. An event that lasts for several days appears once per day.
     pub async fn cluster_events(&self, search: &EventSearch) -> Result<Vec<ClusterEvent>> {
         let now = Timestamp::now();
-        let middle = search.since.max(now - NEWEST);
+        let middle = search.since.max(now - FIRST_SEARCH_PERIOD);
         let mut events = Vec::new();
         // Events can have times in the future, because the clocks of replicas differ.
-        for [since, until] in [[middle, now + NEWEST], [search.since, middle]] {
+        for [since, until] in [[middle, now + FIRST_SEARCH_PERIOD], [search.since, middle]] {
             let missing = search.limit as usize - events.len();
             if missing > 0 && since < until {
                 events.extend(self.cluster_events_between(search, since, until, missing).await?);

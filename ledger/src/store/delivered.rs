@@ -55,6 +55,19 @@ impl Ledger {
         Ok(card.is_some())
     }
 
+    /// Records that this claim has ended without posting a message. Does nothing if the claim was
+    /// lost, or if an earlier claim may have posted one. See [`Delivery::may_be_posted`].
+    pub async fn posted_nothing(&self, delivery: &Delivery) -> Result<()> {
+        let query = sqlx::query!(
+            "/* outbox.posted_nothing */ update delivery set unposted_token = token
+             where card = $1 and place = $2 and token = $3 and unposted_token = token - 1",
+            delivery.card.0,
+            delivery.place.0,
+            delivery.token
+        );
+        query.execute(&self.pool).await.map(drop).map_err(sql("mark a card as not posted"))
+    }
+
     /// Delays a delivery by `wait`. This does not count as a failed attempt. Does nothing if the
     /// claim was lost.
     pub async fn postponed(&self, delivery: &Delivery, wait: Duration) -> Result<()> {

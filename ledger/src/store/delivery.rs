@@ -54,6 +54,9 @@ pub struct Delivery {
     pub message: Option<String>,
     /// Whether Petrel posted the card again because somebody deleted its message.
     pub reposted: bool,
+    /// Whether an earlier claim may have posted the card. The platform must then search for that
+    /// message before it posts. False only if each earlier claim called [`Ledger::posted_nothing`].
+    pub may_be_posted: bool,
     /// Number of failed attempts to deliver this version.
     pub attempts: u32,
     /// The fencing token of the claim.
@@ -108,6 +111,7 @@ struct DeliveryRow {
     reposted: bool,
     attempts: i32,
     token: i64,
+    unposted_token: i64,
 }
 
 impl DeliveryRow {
@@ -145,6 +149,7 @@ impl DeliveryRow {
             version: self.wanted,
             message: self.message,
             reposted: self.reposted,
+            may_be_posted: self.unposted_token != self.token - 1,
             attempts: self.attempts.unsigned_abs().saturating_sub(1),
             token: self.token,
         })
@@ -183,11 +188,12 @@ impl Ledger {
                  update delivery d set worker = $2, token = token + 1, attempts = attempts + 1,
                         due_at = clock_timestamp() + make_interval(secs => $3)
                  from due where d.card = due.card and d.place = due.place
-                 returning d.card, d.place, d.only_for, d.wanted, d.message, d.reposted, d.attempts, d.token, due.due_at was_due
+                 returning d.card, d.place, d.only_for, d.wanted, d.message, d.reposted, d.attempts, d.token,
+                     d.unposted_token, due.due_at was_due
              )
              select claimed.card, claimed.place, claimed.only_for, claimed.wanted, claimed.message, claimed.reposted,
-                 claimed.attempts, claimed.token, card.request, card.incident, card.said::text as said, card.key,
-                 inbox.id as "event?", inbox.reply_to, inbox.at as "replied_at?"
+                 claimed.attempts, claimed.token, claimed.unposted_token, card.request, card.incident,
+                 card.said::text as said, card.key, inbox.id as "event?", inbox.reply_to, inbox.at as "replied_at?"
              from claimed join card on card.id = claimed.card
              left join request on request.id = card.request
              -- The key of an answer begins with the key of its event: `inbox:<id>`.

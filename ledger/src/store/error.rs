@@ -33,14 +33,14 @@ pub enum LedgerError {
 impl LedgerError {
     /// Whether a retry may succeed. For example, the connection was lost, the server is restarting
     /// or overloaded, or the transaction was rolled back.
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         let LedgerError::Sql { source, .. } = self else { return false };
         match source {
             sqlx::Error::Io(_)
             | sqlx::Error::PoolTimedOut
             | sqlx::Error::WorkerCrashed
             | sqlx::Error::BeginFailed => true,
-            sqlx::Error::Database(error) => error.code().is_some_and(|code| is_passing_code(&code)),
+            sqlx::Error::Database(error) => error.code().is_some_and(|code| is_transient_code(&code)),
             _ => false,
         }
     }
@@ -65,7 +65,7 @@ fn cause(error: &sqlx::Error) -> String {
 }
 
 /// SQLSTATE codes: <https://www.postgresql.org/docs/current/errcodes-appendix.html>
-fn is_passing_code(code: &str) -> bool {
+fn is_transient_code(code: &str) -> bool {
     // Classes: 08 connection lost, 40 rolled back, 53 out of a resource, 57P server stopping or
     // starting.
     // Codes: 25P03 idle in a transaction for too long, 25006 read-only server, 55P03 lock not
@@ -81,19 +81,19 @@ mod tests {
     #[test]
     fn only_errors_that_can_pass_are_retried() {
         for code in ["57P01", "57P03", "08006", "40001", "40P01", "53300", "25006"] {
-            assert!(is_passing_code(code), "{code}");
+            assert!(is_transient_code(code), "{code}");
         }
         for code in ["23505", "23514", "42501", "42P01", "57014"] {
-            assert!(!is_passing_code(code), "{code}");
+            assert!(!is_transient_code(code), "{code}");
         }
         let cut = sql("x")(sqlx::Error::Io(std::io::ErrorKind::ConnectionReset.into()));
-        assert!(cut.is_passing());
+        assert!(cut.is_transient());
         let late = sql("claim runs")(sqlx::Error::PoolTimedOut);
-        assert!(late.is_passing());
+        assert!(late.is_transient());
         assert!(
             late.to_string().starts_with("cannot claim runs: no connection in time; the database"),
             "{late}"
         );
-        assert!(!LedgerError::Fenced(crate::RunId::new()).is_passing());
+        assert!(!LedgerError::Fenced(crate::RunId::new()).is_transient());
     }
 }

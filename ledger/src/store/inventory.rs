@@ -11,7 +11,7 @@ use sqlx::{PgConnection, Postgres, QueryBuilder};
 use uuid::Uuid;
 
 /// How long Petrel keeps deleted objects, earlier versions, and the objects of removed clusters.
-pub(super) const KEPT: SignedDuration = SignedDuration::from_hours(30 * 24);
+pub(super) const RETENTION: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 /// Selects objects. Each field narrows the selection. Empty lists and `None` select everything.
 #[derive(Clone, Debug, Default)]
@@ -135,7 +135,7 @@ impl Ledger {
             "select kind, uid, digest from known_object join watched_cluster w using (cluster)
              where cluster = $1 and w.at > $2 and gone_at is null",
             cluster,
-            utc(now - KEPT)
+            utc(now - RETENTION)
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("read the digests of the inventory"))?;
         Ok(rows.into_iter().map(|row| (row.kind, row.uid, row.digest)).collect())

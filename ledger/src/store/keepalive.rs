@@ -89,7 +89,20 @@ async fn connect(server: &(String, u16)) -> io::Result<TcpStream> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::private::{PrivatePostgres, test_dir, test_keys};
+    use crate::{Connect, Ledger};
     use tokio::net::TcpListener;
+
+    #[tokio::test]
+    async fn the_server_soon_ends_a_session_with_unacknowledged_data() {
+        let server = PrivatePostgres::join(&test_dir()).await.unwrap();
+        let (url, _) = server.database("user_timeout").await.unwrap();
+        let ledger = Ledger::connect(&Connect { url, connections: 2, keys: test_keys() }).await.unwrap();
+        // On a Unix socket, `show` always returns 0.
+        let query = "select reset_val from pg_settings where name = 'tcp_user_timeout'";
+        let timeout: String = sqlx::query_scalar(query).fetch_one(&ledger.pool).await.unwrap();
+        assert_eq!(timeout, "30000");
+    }
 
     #[tokio::test]
     async fn the_kernel_soon_ends_a_connection_that_gets_no_answer() {

@@ -10,7 +10,7 @@ use sqlx::{Postgres, Transaction};
 use std::collections::HashMap;
 
 /// Maximum number of logs with state per intake. Senders choose the names, so there could be many.
-const MOST: i64 = 10_000;
+const MAX_LOGS_PER_INTAKE: i64 = 10_000;
 
 /// The state of some logs, and a lock on their intake. The lock is released when this value is
 /// stored or dropped.
@@ -43,7 +43,7 @@ impl Ledger {
         let query =
             sqlx::query_scalar!(r#"select count(*) as "count!" from log_memory where intake = $1"#, intake);
         let count = query.fetch_one(&mut *tx).await.map_err(wrong)?;
-        let room = usize::try_from(MOST - count).unwrap_or(0);
+        let room = usize::try_from(MAX_LOGS_PER_INTAKE - count).unwrap_or(0);
         Ok(LogMemory { tx, intake: intake.into(), docs, room })
     }
 

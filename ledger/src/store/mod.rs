@@ -50,6 +50,7 @@ mod schema;
 mod seal;
 mod session;
 mod signed;
+mod step_row;
 mod stranger;
 mod time;
 mod verify;
@@ -152,6 +153,8 @@ impl Ledger {
                 ("tcp_keepalives_idle", "15"),
                 ("tcp_keepalives_interval", "5"),
                 ("tcp_keepalives_count", "3"),
+                // Keepalives do not apply while sent data is unacknowledged. In milliseconds.
+                ("tcp_user_timeout", "30000"),
             ])
             // Statements find rows by key, so planning each call would take longer than running it.
             // The generic plan assumes that a bound `LIMIT` selects 10 % of a table, so lists write

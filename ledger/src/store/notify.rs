@@ -15,7 +15,7 @@ use uuid::Uuid;
 /// Minimum time between two batches of notifications.
 const GATHER: Duration = Duration::from_millis(5);
 /// Number of wake-ups that are buffered for a slow receiver.
-const KEPT: usize = 4096;
+const MAX_BUFFERED_WAKEUPS: usize = 4096;
 
 /// A reason for workers to look for work.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,7 +108,7 @@ impl Waker {
             }
         });
         let name = Uuid::new_v4().simple().to_string()[..8].into();
-        Waker { name, heard: broadcast::Sender::new(KEPT), payloads }
+        Waker { name, heard: broadcast::Sender::new(MAX_BUFFERED_WAKEUPS), payloads }
     }
 
     /// Wakes workers of this process. After a change of a request, its card is due too.

@@ -305,6 +305,10 @@ impl Ledger {
             let is_paused = matches!(asked.asks, Asks::Paused { .. });
             return refused(if is_paused { not_asked() } else { Refusal::Answered });
         }
+        // A typed answer names no question, and may have waited in the inbox since an earlier one.
+        if question.is_none() && given.at < asked.asked_at {
+            return refused(Refusal::Answered);
+        }
         if !asked.choices(&request.plan, &steps).contains(&given.choice) {
             return refused(not_asked());
         }

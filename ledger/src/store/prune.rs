@@ -45,8 +45,8 @@ fn old_rows(Retention { rooms, events }: Retention) -> [(&'static str, &'static 
         ("investigation", "due_at is null and asked_at < $1", rooms),
         // Messages that people typed. Cards are deleted together with their deliveries.
         ("room_message", "at < $1 and card_id is null", rooms),
-        ("chart", "at < $1", chart::KEPT),
-        ("known_object", "gone_at < $1", inventory::KEPT),
+        ("chart", "at < $1", chart::RETENTION),
+        ("known_object", "gone_at < $1", inventory::RETENTION),
         // Records of which workload last used a volume, if that volume no longer exists.
         (
             "claim_user",
@@ -56,13 +56,13 @@ fn old_rows(Retention { rooms, events }: Retention) -> [(&'static str, &'static 
                    and o.kind in ('PersistentVolume', 'PersistentVolumeClaim')
                    and case o.kind when 'PersistentVolume' then o.details ->> 'bound_to'
                        else o.namespace || '/' || o.name end = t.namespace || '/' || t.claim)",
-            inventory::KEPT,
+            inventory::RETENTION,
         ),
         // Objects of clusters that were removed from the configuration.
         (
             "known_object",
             "changed_at < $1 and cluster in (select w.cluster from watched_cluster w where w.at < $1)",
-            inventory::KEPT,
+            inventory::RETENTION,
         ),
         // Versions that were replaced long ago, and versions of deleted objects.
         (
@@ -73,7 +73,7 @@ fn old_rows(Retention { rooms, events }: Retention) -> [(&'static str, &'static 
                        and n.number > t.number and n.at < $1)
                  or not exists (select from known_object o
                      where (o.cluster, o.kind, o.namespace, o.name) = (t.cluster, t.kind, t.namespace, t.name)))",
-            inventory::KEPT,
+            inventory::RETENTION,
         ),
     ]
 }
@@ -92,7 +92,7 @@ impl Ledger {
             let query = sqlx::query(AssertSqlSafe(statement)).bind(utc(now - kept)).bind(limit);
             match query.execute(&self.pool).await.map_err(sql("delete old rows")) {
                 Ok(done) => deleted += done.rows_affected(),
-                Err(error) if error.is_passing() => return Err(error),
+                Err(error) if error.is_transient() => return Err(error),
                 // Continue with the other tables.
                 Err(error) => tracing::error!(%error, table, "cannot delete the old rows of a table"),
             }

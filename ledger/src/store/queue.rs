@@ -7,6 +7,7 @@
 use super::request::{FORGED, end_forged};
 use super::request_row::RequestRow;
 use super::signed::SignedApproval;
+use super::step_row::StepRow;
 use super::whole_plan;
 use crate::store::error::corrupt;
 use crate::store::rows::read;
@@ -176,14 +177,18 @@ impl Ledger {
         Ok(None)
     }
 
-    /// Returns the checkpoints of a run, or `None` if one of them cannot be read.
+    /// Returns the checkpoints of a run, or `None` if one of them is unreadable or not signed.
     async fn steps(&self, run: RunId) -> Result<Option<Vec<StepRecord>>> {
         let query = sqlx::query_scalar!(
             r#"select row_to_json(s)::text as "step!" from step s where run = $1 order by phase, index"#,
             run.0
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("read steps"))?;
-        Ok(rows.iter().map(|row| self.readable("step", row)).collect())
+        let signed = |row: &String| {
+            self.readable::<StepRow>("step", row).filter(|row| self.is_signed_step(row))?;
+            self.readable("step", row)
+        };
+        Ok(rows.iter().map(signed).collect())
     }
 
     /// Renews the lease of a run. Returns who cancelled the request, if somebody did.

@@ -175,13 +175,16 @@ impl Ledger {
             Err(refusal) => return Ok(Decided::Refused(refusal)),
         };
         let query = sqlx::query!(
-            "/* request.cancel */ update request set cancel = $2, cancel_signature = $3 where id = $1",
+            "/* request.cancel */ update request
+             set cancel = $2, cancel_signature = $3, state = $4, note = $5, expires_at = null, updated_at = $6 where id = $1",
             id.0,
             request.cancel.as_ref().map(Actor::as_str),
-            request.cancel.as_ref().map(|by| self.keys.sign("cancellation", &(id, by)))
+            request.cancel.as_ref().map(|by| self.keys.sign("cancellation", &(id, by))),
+            request.state.as_str(),
+            request.note,
+            utc(request.updated_at)
         );
         query.execute(&mut *tx).await.map_err(wrong)?;
-        write_state(&mut tx, &request).await?;
         remove_from_queue(&mut tx, &request).await?;
         // Only a worker can end a run that has started.
         wake_paused(&mut tx, id).await?;

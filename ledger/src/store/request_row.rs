@@ -198,7 +198,8 @@ impl Ledger {
         row.is_some_and(|row| self.has_signed(&row) && row.request().is_err())
     }
 
-    /// Returns who cancelled a request, if the cancellation has a valid signature.
+    /// Returns who cancelled a request. A cancellation without a valid signature names nobody, but
+    /// counts. Otherwise an attacker could damage the signature of a real one.
     pub(super) fn cancelled_by(
         &self,
         id: RequestId,
@@ -207,7 +208,8 @@ impl Ledger {
     ) -> Option<Actor> {
         let by = by?;
         let is_signed = self.is_signed("cancellation", id, &(id, by), signature.unwrap_or_default());
-        if is_signed { by.parse().ok() } else { None }
+        let by = if is_signed { by } else { "database:unknown" };
+        by.parse().ok()
     }
 }
 

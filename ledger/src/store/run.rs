@@ -6,6 +6,7 @@
 use super::change::{queue_run, record, write_state};
 use super::current::{Locked, LockedRun, lock_run, lock_run_and_request};
 use super::request_row::RequestRow;
+use super::step_row::StepRow;
 use super::{limit, whole_plan};
 use crate::store::error::corrupt;
 use crate::store::time::{timestamp, utc};
@@ -53,16 +54,19 @@ impl Ledger {
         let wrong = sql("write a step's intent");
         let mut tx = self.pool.begin().await.map_err(wrong)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
+        let row = StepRow::intended(fence.run, phase, index, intent, now)?;
         let query = sqlx::query!(
-            "/* step.intend */ insert into step (run, phase, index, state, intent, intended_at)
-             values ($1, $2, $3, 'intended', $4::text::json, $5)
+            "/* step.intend */ insert into step (run, phase, index, state, intent, intended_at, signature)
+             values ($1, $2, $3, 'intended', $4::text::json, $5, $6)
              on conflict (run, phase, index) do update
-             set state = 'intended', intent = excluded.intent, intended_at = excluded.intended_at, outcome = null, ended_at = null",
+             set state = 'intended', intent = excluded.intent, intended_at = excluded.intended_at, outcome = null,
+                 ended_at = null, signature = excluded.signature",
             fence.run.0,
             phase.as_str(),
             index as i32,
-            intent.to_string(),
-            utc(now)
+            row.intent.get(),
+            utc(row.intended_at),
+            self.sign_step(&row)
         );
         query.execute(&mut *tx).await.map_err(wrong)?;
         let body =
@@ -86,18 +90,24 @@ impl Ledger {
         let wrong = sql("write that a step was not tried");
         let mut tx = self.pool.begin().await.map_err(wrong)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
+        let row = match self.step_row(&mut tx, fence.run, Phase::Act, index).await? {
+            Some(row) => row,
+            None => StepRow::intended(fence.run, Phase::Act, index, &json!({}), now)?,
+        };
+        let row = row.ended(state, outcome, now)?;
         let query = sqlx::query!(
-            "/* step.untried */ insert into step (run, phase, index, state, intent, outcome, intended_at, ended_at)
-             values ($1, 'act', $2, $3, '{}', $4::text::json, $5, $5)
+            "/* step.untried */ insert into step (run, phase, index, state, intent, outcome, intended_at, ended_at, signature)
+             values ($1, 'act', $2, $3, '{}', $4::text::json, $5, $5, $6)
              on conflict (run, phase, index) do update
-             set state = excluded.state, outcome = excluded.outcome, ended_at = excluded.ended_at
+             set state = excluded.state, outcome = excluded.outcome, ended_at = excluded.ended_at, signature = excluded.signature
              -- Change nothing if the worker repeats a call whose answer was lost.
              where step.ended_at is distinct from excluded.ended_at",
             fence.run.0,
             index as i32,
             state.as_str(),
             outcome.to_string(),
-            utc(now)
+            utc(now),
+            self.sign_step(&row)
         );
         let written = query.execute(&mut *tx).await.map_err(wrong)?;
         if written.rows_affected() > 0 {
@@ -125,33 +135,27 @@ impl Ledger {
         let wrong = sql("write a step's outcome");
         let mut tx = self.pool.begin().await.map_err(wrong)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
-        let query = sqlx::query_scalar!(
-            "select state from step where run = $1 and phase = $2 and index = $3",
-            fence.run.0,
-            phase.as_str(),
-            index as i32
-        );
-        let was = query.fetch_optional(&mut *tx).await.map_err(wrong)?;
-        match was.as_deref() {
-            Some("intended") => {}
+        let row = match self.step_row(&mut tx, fence.run, phase, index).await? {
+            Some(row) if row.state == StepState::Intended => row.ended(state, outcome, now)?,
             // The worker repeats a call whose answer was lost.
-            Some(was) if was == state.as_str() => return Ok(()),
-            was => {
-                let was = was.unwrap_or("not intended");
+            Some(row) if row.state == state => return Ok(()),
+            row => {
+                let was = row.map_or("not intended", |row| row.state.as_str());
                 return Err(corrupt("write a step's outcome", format!("it is {was}")));
             }
-        }
+        };
         let query = sqlx::query!(
             "/* step.finish */ with outdated as (
                 update run set progress = null where id = $1 and progress is not null)
-             update step set state = $4, outcome = $5::text::json, ended_at = $6
+             update step set state = $4, outcome = $5::text::json, ended_at = $6, signature = $7
              where run = $1 and phase = $2 and index = $3",
             fence.run.0,
             phase.as_str(),
             index as i32,
             state.as_str(),
             outcome.to_string(),
-            utc(now)
+            utc(now),
+            self.sign_step(&row)
         );
         query.execute(&mut *tx).await.map_err(wrong)?;
         let kind = format!("step.{}", state.as_str());

@@ -15,7 +15,7 @@ use uuid::Uuid;
 /// Maximum number of ignored rows that a process remembers and logs.
 const MOST_IGNORED: usize = 1_000;
 /// Maximum length of an ignored row in the log, in characters.
-const SHOWN: usize = 200;
+const MAX_LOGGED_ROW_CHARS: usize = 200;
 
 impl Ledger {
     /// Whether these fields have a valid signature for this kind of row. If not, logs and counts
@@ -36,7 +36,7 @@ impl Ledger {
 
     /// Records that Petrel ignores a row. Logs each row once.
     pub(super) fn ignore(&self, row: &str, why: impl Display) {
-        let row: String = row.chars().take(SHOWN).collect();
+        let row: String = row.chars().take(MAX_LOGGED_ROW_CHARS).collect();
         let mut ignored = self.ignored.lock().unwrap_or_else(PoisonError::into_inner);
         if ignored.len() < MOST_IGNORED && ignored.insert(row.clone(), why.to_string()).is_none() {
             tracing::error!(

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 
 /// 1 January 9000, in microseconds. Later times from the database are reduced to this one, so that
 /// adding a duration cannot overflow.
-const LATEST: i64 = 221_845_392_000_000_000;
+const MAX_TIMESTAMP_MICROS: i64 = 221_845_392_000_000_000;
 
 /// Converts a time for PostgreSQL, rounded down to microseconds.
 pub(crate) fn utc(at: Timestamp) -> DateTime<Utc> {
@@ -14,23 +14,27 @@ pub(crate) fn utc(at: Timestamp) -> DateTime<Utc> {
 
 /// Converts a time from PostgreSQL.
 pub(crate) fn timestamp(at: DateTime<Utc>) -> Timestamp {
-    Timestamp::from_microsecond(at.timestamp_micros().min(LATEST)).unwrap_or(Timestamp::UNIX_EPOCH)
+    Timestamp::from_microsecond(at.timestamp_micros().min(MAX_TIMESTAMP_MICROS))
+        .unwrap_or(Timestamp::UNIX_EPOCH)
 }
 
 /// Returns the microseconds since 1970, rounded down.
 pub(crate) fn micros(at: Timestamp) -> i64 {
-    (at.as_nanosecond().div_euclid(1000) as i64).min(LATEST)
+    (at.as_nanosecond().div_euclid(1000) as i64).min(MAX_TIMESTAMP_MICROS)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{LATEST, timestamp, utc};
+    use super::{MAX_TIMESTAMP_MICROS, timestamp, utc};
     use chrono::{DateTime, Utc};
     use jiff::{SignedDuration, Timestamp};
 
     #[test]
     fn no_time_from_the_database_is_too_late_to_add_something_to_it() {
-        assert_eq!(Timestamp::from_microsecond(LATEST).unwrap().to_string(), "9000-01-01T00:00:00Z");
+        assert_eq!(
+            Timestamp::from_microsecond(MAX_TIMESTAMP_MICROS).unwrap().to_string(),
+            "9000-01-01T00:00:00Z"
+        );
         for stored in [utc(Timestamp::MAX), DateTime::<Utc>::MAX_UTC] {
             let _does_not_panic = timestamp(stored) + SignedDuration::from_secs(u32::MAX.into());
         }

@@ -2,7 +2,7 @@
 
 use super::positions::Position;
 use crate::{
-    engine::{AfterInput, Engine, Framing, LONGEST, Log, Memory, ReadChunk},
+    engine::{AfterInput, Engine, Framing, Log, MAX_RECORD_BYTES, Memory, ReadChunk},
     report::Finding,
     rule::LogSource,
 };
@@ -104,7 +104,7 @@ impl Pipe {
     ) -> Pipe {
         let (send, chunks) = sync_channel(CHUNKS);
         std::thread::spawn(move || {
-            let mut chunk = vec![0; LONGEST];
+            let mut chunk = vec![0; MAX_RECORD_BYTES];
             // The loop ends with the stream, or when the agent drops the receiver.
             while let Ok(length @ 1..) = from.read(&mut chunk)
                 && send.send(chunk[..length].to_vec()).is_ok()

@@ -30,25 +30,25 @@ const POLL: Duration = Duration::from_millis(100);
 /// Additional delay per log, because checking 100,000 idle files takes 200 ms.
 const POLL_EACH: Duration = Duration::from_micros(40);
 /// Delay between two searches for new logs. Each search also ends old findings.
-const SEARCH: Duration = Duration::from_secs(1);
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// How many buffers to read of one log before the next log has its turn.
-const TURN: usize = 8;
+const BUFFERS_PER_TURN: usize = 8;
 /// Maximum number of idle log files that stay open.
 const MOST_OPEN: usize = 500;
 /// How long a new log waits for the labels of its pod.
-const LABELS: Duration = Duration::from_secs(5);
+const LABEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// When the agent starts for the first time, it does not report lines that are older than this.
 const RECENT: SignedDuration = SignedDuration::from_mins(5);
 /// Delay between two reports of new message patterns.
 const NEW_PATTERNS: Duration = Duration::from_secs(2);
 /// Delay between two reports of all message patterns.
-const PATTERNS: Duration = Duration::from_secs(600);
+const PATTERN_REPORT_INTERVAL: Duration = Duration::from_secs(600);
 /// The file with the last rules from Petrel.
 const RULES: &str = "rules.json";
 /// Maximum number of findings in one report. Petrel refuses reports above 16 MiB.
-const FINDINGS: usize = 500;
+const MAX_FINDINGS_PER_REPORT: usize = 500;
 /// Maximum number of logs whose message patterns are in one report.
-const LOGS: usize = 10;
+const MAX_LOGS_PER_REPORT: usize = 10;
 
 pub struct Reader {
     options: AgentOptions,
@@ -129,9 +129,9 @@ impl Reader {
         let (mut last_new_patterns, mut last_patterns) = (Instant::now(), Instant::now());
         let mut is_busy = false;
         while !self.shared.stop.load(Ordering::Relaxed) {
-            if last_search
-                .is_none_or(|last| last.elapsed() >= SEARCH.max(POLL_EACH * self.tails.len() as u32 * 5))
-            {
+            if last_search.is_none_or(|last| {
+                last.elapsed() >= SEARCH_INTERVAL.max(POLL_EACH * self.tails.len() as u32 * 5)
+            }) {
                 self.load_rules();
                 self.search();
                 // Without rules, `tick` would end all findings.
@@ -143,18 +143,18 @@ impl Reader {
             // Do not read until rules are loaded, because lines read earlier would never be
             // checked.
             is_busy = self.has_rules && self.read(is_busy);
-            if last_patterns.elapsed() >= PATTERNS {
+            if last_patterns.elapsed() >= PATTERN_REPORT_INTERVAL {
                 self.add_patterns(true);
                 last_patterns = Instant::now();
             } else if last_new_patterns.elapsed() >= NEW_PATTERNS {
                 self.add_patterns(false);
                 last_new_patterns = Instant::now();
             }
-            let is_due = last_report.elapsed() >= SEARCH || !self.report.findings.is_empty();
+            let is_due = last_report.elapsed() >= SEARCH_INTERVAL || !self.report.findings.is_empty();
             if is_due {
                 while !self.store() && !self.shared.stop.load(Ordering::Relaxed) {
                     // Petrel is not reachable, and there is no space for more findings.
-                    std::thread::sleep(SEARCH);
+                    std::thread::sleep(SEARCH_INTERVAL);
                 }
                 last_report = Instant::now();
             }
@@ -293,7 +293,7 @@ impl Reader {
                 continue;
             }
             let since = before.get(&found.name).copied().unwrap_or_else(Instant::now);
-            if since.elapsed() < LABELS && !self.tails.iter().any(|tail| tail.log.name == found.name) {
+            if since.elapsed() < LABEL_TIMEOUT && !self.tails.iter().any(|tail| tail.log.name == found.name) {
                 self.waiting.insert(found.name.clone(), since);
                 self.shared.pods_wanted.notify_one();
             }
@@ -363,10 +363,11 @@ impl Reader {
             self.report.patterns.clear();
         }
         while !self.report.findings.is_empty() || !self.report.patterns.is_empty() {
-            let later_findings = self.report.findings.split_off(self.report.findings.len().min(FINDINGS));
+            let later_findings =
+                self.report.findings.split_off(self.report.findings.len().min(MAX_FINDINGS_PER_REPORT));
             // Send findings first.
             // Petrel reports an error message as new only if it does not know its pattern.
-            let logs = if later_findings.is_empty() { LOGS } else { 0 };
+            let logs = if later_findings.is_empty() { MAX_LOGS_PER_REPORT } else { 0 };
             let later_patterns = self.report.patterns.split_off(self.report.patterns.len().min(logs));
             let stored = self.spool.put(&self.report);
             if !matches!(stored, Ok(true)) {
@@ -426,9 +427,9 @@ impl Worker {
     fn read(&mut self, tails: &mut [Tail], now: Timestamp) -> bool {
         let mut has_more = false;
         for tail in tails {
-            for turn in 1..=TURN {
+            for turn in 1..=BUFFERS_PER_TURN {
                 match tail.read(&mut self.engine, &mut self.buffer, now, &mut self.found) {
-                    Ok(true) => has_more |= turn == TURN,
+                    Ok(true) => has_more |= turn == BUFFERS_PER_TURN,
                     Ok(false) => break,
                     Err(error) => {
                         tail.failed(&error);

@@ -9,7 +9,7 @@ use std::{
 };
 
 /// Maximum size of all unsent reports in bytes. If it is exceeded, the agent stops reading logs.
-const MOST: u64 = 16 * 1024 * 1024;
+const MAX_SPOOL_BYTES: u64 = 16 * 1024 * 1024;
 
 #[derive(Clone, Debug)]
 pub struct Spool {
@@ -28,7 +28,7 @@ impl Spool {
     pub fn put(&self, report: &Report) -> io::Result<bool> {
         let waiting = self.waiting()?;
         let sizes = waiting.iter().filter_map(|path| Some(fs::metadata(path).ok()?.len()));
-        if sizes.sum::<u64>() > MOST {
+        if sizes.sum::<u64>() > MAX_SPOOL_BYTES {
             return Ok(false);
         }
         let last = waiting.last().and_then(|path| path.file_stem()?.to_str()?.parse::<u64>().ok());

@@ -6,7 +6,7 @@ use super::{
     positions::Position,
 };
 use crate::{
-    engine::{AfterInput, Engine, Framing, LONGEST, Log, ReadChunk, Rules},
+    engine::{AfterInput, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk, Rules},
     report::Finding,
 };
 use jiff::Timestamp;
@@ -19,7 +19,7 @@ use std::{
 };
 
 /// The size of the read buffer. All logs of a thread share one buffer.
-pub const BUFFER: usize = 4 * LONGEST;
+pub const BUFFER: usize = 4 * MAX_RECORD_BYTES;
 
 /// How long a program may keep writing to its old file after a rotation.
 const REOPEN: Duration = Duration::from_secs(60);

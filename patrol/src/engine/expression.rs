@@ -12,7 +12,7 @@ use regex_automata::{
 use std::{error::Error, sync::OnceLock};
 
 /// Maximum size of a compiled expression in bytes. `\w{1000}` exceeds it.
-const LARGEST: usize = 256 * 1024;
+const MAX_REGEX_BYTES: usize = 256 * 1024;
 
 /// A regular expression of a rule.
 /// It is compiled at its first use, because most rules never find anything.
@@ -69,7 +69,7 @@ fn compile(pattern: &str) -> Result<CompiledRegex, String> {
     if literal::required(pattern).is_none() {
         return regex(pattern).map(CompiledRegex::Often);
     }
-    let config = thompson::Config::new().utf8(false).nfa_size_limit(Some(LARGEST));
+    let config = thompson::Config::new().utf8(false).nfa_size_limit(Some(MAX_REGEX_BYTES));
     let engine = build(pattern, |syntax| {
         let engine = PikeVM::builder().syntax(syntax).thompson(config.clone()).build(pattern);
         engine.map_err(|error| reason(&error))
@@ -79,8 +79,8 @@ fn compile(pattern: &str) -> Result<CompiledRegex, String> {
 
 fn regex(pattern: &str) -> Result<Regex, String> {
     let config = meta::Config::new()
-        .nfa_size_limit(Some(LARGEST))
-        .hybrid_cache_capacity(LARGEST)
+        .nfa_size_limit(Some(MAX_REGEX_BYTES))
+        .hybrid_cache_capacity(MAX_REGEX_BYTES)
         .dfa(false)
         .onepass(false)
         .utf8_empty(false)

@@ -4,11 +4,11 @@
 use regex_syntax::hir::{Class, Hir, HirKind};
 
 /// Minimum length of a literal text. Shorter texts occur in most records, so they filter nothing.
-const SHORTEST: usize = 3;
+const MIN_LITERAL_BYTES: usize = 3;
 /// Maximum length of a literal text. Longer ones need more memory, but are hardly rarer.
-const LONGEST: usize = 12;
+const MAX_LITERAL_BYTES: usize = 12;
 /// Maximum number of alternative texts for one expression.
-const MOST: usize = 32;
+const MAX_ALTERNATIVES: usize = 32;
 
 /// Returns texts in lower case. Each match of the pattern contains at least one of them.
 /// Returns `None` if the pattern has no such text.
@@ -20,7 +20,8 @@ pub fn required(pattern: &str) -> Option<Vec<Vec<u8>>> {
 pub fn plain(text: &[u8]) -> Option<Vec<u8>> {
     let is_escaped = |byte: &u8| !(b' '..=b'~').contains(byte) || br#""\/<>&'"#.contains(byte);
     let longest = text.split(is_escaped).max_by_key(|part| part.len())?;
-    (longest.len() >= SHORTEST).then(|| longest[..longest.len().min(LONGEST)].to_ascii_lowercase())
+    (longest.len() >= MIN_LITERAL_BYTES)
+        .then(|| longest[..longest.len().min(MAX_LITERAL_BYTES)].to_ascii_lowercase())
 }
 
 fn of(hir: &Hir) -> Option<Vec<Vec<u8>>> {
@@ -30,7 +31,7 @@ fn of(hir: &Hir) -> Option<Vec<Vec<u8>>> {
         HirKind::Repetition(repetition) if repetition.min > 0 => of(&repetition.sub),
         HirKind::Alternation(parts) => {
             let all: Vec<Vec<u8>> = parts.iter().map(of).collect::<Option<Vec<_>>>()?.concat();
-            (all.len() <= MOST).then_some(all)
+            (all.len() <= MAX_ALTERNATIVES).then_some(all)
         }
         HirKind::Concat(parts) => {
             let mut found = Vec::new();

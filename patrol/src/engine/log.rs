@@ -218,7 +218,7 @@ impl Log {
             tracing::warn!(
                 log = self.name,
                 rule = rule.name,
-                "too many values to count in this log; the oldest ones are dropped"
+                "this log has too many distinct values to count; dropping the oldest counters"
             );
         }
         let Some(count) = self.memory.count(&key, rule, per, within) else { return };

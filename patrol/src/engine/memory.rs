@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// Maximum number of counts of one log.
 /// Otherwise a field such as a request id would fill the memory.
-const MOST: usize = 500;
+const MAX_COUNTS: usize = 500;
 /// Maximum number of timestamps in all counts of one log.
 const TIMES: usize = 10_000;
 /// A finding ends after no record has matched for this long, or for the rule's time window if that
@@ -84,7 +84,7 @@ impl Memory {
         }
         let mut has_forgotten = false;
         loop {
-            let is_full = length == 0 && self.counts.len() >= MOST;
+            let is_full = length == 0 && self.counts.len() >= MAX_COUNTS;
             let used: usize = self.counts.values().map(|count| count.times.len().next_power_of_two()).sum();
             if !is_full && used + length.max(1) <= TIMES {
                 return has_forgotten;
@@ -113,7 +113,7 @@ impl Memory {
         per: BTreeMap<String, String>,
         within: SignedDuration,
     ) -> Option<&mut Count> {
-        if !self.counts.contains_key(key) && self.counts.len() >= MOST {
+        if !self.counts.contains_key(key) && self.counts.len() >= MAX_COUNTS {
             return None;
         }
         Some(self.counts.entry(key.to_string()).or_insert_with(|| Count {

@@ -19,6 +19,6 @@ mod value;
 
 pub use log::Log;
 pub use memory::Memory;
-pub use read::{AfterInput, Engine, LONGEST, ReadChunk};
+pub use read::{AfterInput, Engine, MAX_RECORD_BYTES, ReadChunk};
 pub use record::Framing;
 pub use rules::Rules;

@@ -13,7 +13,7 @@ use regex_automata::nfa::thompson::pikevm::Cache;
 use std::sync::Arc;
 
 /// Maximum length of a record in bytes. The engine ignores the rest of a longer record.
-pub const LONGEST: usize = 64 * 1024;
+pub const MAX_RECORD_BYTES: usize = 64 * 1024;
 
 /// Reads logs. Each thread needs its own engine.
 pub struct Engine {
@@ -82,7 +82,7 @@ impl Engine {
 
     /// Reads records, and adds findings to `out`. Returns the number of processed bytes.
     /// The caller must pass the other bytes again, followed by new ones.
-    /// If the input is longer than twice [`LONGEST`], the engine always processes a part of it.
+    /// If the input is longer than twice [`MAX_RECORD_BYTES`], the engine always processes a part of it.
     pub fn read(&mut self, log: &mut Log, input: ReadChunk<'_>, out: &mut Vec<Finding>) -> usize {
         if !log.has(&self.rules) {
             log.load(&self.rules);
@@ -117,9 +117,9 @@ impl Engine {
             let (end, next) = match memchr(b'\n', &bytes[at..]) {
                 Some(length) => (at + length, at + length + 1),
                 None if input.next == AfterInput::End => (bytes.len(), bytes.len()),
-                None if bytes.len() - at > LONGEST => {
+                None if bytes.len() - at > MAX_RECORD_BYTES => {
                     log.memory.in_line = true;
-                    (at + LONGEST, bytes.len())
+                    (at + MAX_RECORD_BYTES, bytes.len())
                 }
                 None => break,
             };
@@ -146,7 +146,7 @@ impl Engine {
                 if let Some(done) = pending.take() {
                     judge(log, done, &joined[..]);
                 }
-                let first = LogLine { text: &line.text[..line.text.len().min(LONGEST)], ..line };
+                let first = LogLine { text: &line.text[..line.text.len().min(MAX_RECORD_BYTES)], ..line };
                 let new =
                     UnfinishedRecord { first, format, start, is_joined: false, is_cut: line.is_cut, end: 0 };
                 if format.is_one_line() && !line.is_cut {
@@ -164,7 +164,7 @@ impl Engine {
                 (open.end, from) = (end, end);
             }
             if open.is_cut {
-                let is_long = bytes.len() - open.start > LONGEST;
+                let is_long = bytes.len() - open.start > MAX_RECORD_BYTES;
                 if input.next == AfterInput::More && !is_long {
                     break;
                 }
@@ -175,7 +175,7 @@ impl Engine {
             }
         }
         let done = match pending {
-            Some(last) if input.next == AfterInput::More && at - last.start <= LONGEST => last.start,
+            Some(last) if input.next == AfterInput::More && at - last.start <= MAX_RECORD_BYTES => last.start,
             Some(last) => {
                 judge(log, last, &joined[..]);
                 at
@@ -212,7 +212,7 @@ fn join(record: &mut UnfinishedRecord<'_>, joined: &mut Vec<u8>, line: LogLine<'
     if !record.is_cut {
         joined.push(b'\n');
     }
-    let room = LONGEST.saturating_sub(joined.len());
+    let room = MAX_RECORD_BYTES.saturating_sub(joined.len());
     joined.extend_from_slice(&line.text[..line.text.len().min(room)]);
     record.is_cut = line.is_cut;
 }

@@ -124,11 +124,12 @@ fn user_namespace() -> Result<(), String> {
         error => format!("unshare: {error}"),
     })?;
     // The kernel lets an unprivileged process write the group map only after `setgroups` is denied.
-    fs::write("/proc/self/setgroups", "deny").map_err(|error| format!("deny setgroups: {error}"))?;
+    fs::write("/proc/self/setgroups", "deny")
+        .map_err(|error| format!("cannot write /proc/self/setgroups: {error}"))?;
     fs::write("/proc/self/gid_map", format!("{group} {group} 1"))
-        .map_err(|error| format!("map the group: {error}"))?;
+        .map_err(|error| format!("cannot write /proc/self/gid_map: {error}"))?;
     fs::write("/proc/self/uid_map", format!("{user} {user} 1"))
-        .map_err(|error| format!("map the user: {error}"))
+        .map_err(|error| format!("cannot write /proc/self/uid_map: {error}"))
 }
 
 /// Passes capabilities to the inner process, which needs them to mount and to drop privileges.

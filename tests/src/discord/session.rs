@@ -5,7 +5,7 @@ use std::{collections::VecDeque, time::Instant};
 use tokio::sync::mpsc;
 
 /// Number of events that a session stores for a resume.
-const KEPT: usize = 2000;
+const MAX_STORED_EVENTS: usize = 2000;
 
 pub(super) enum Order {
     Send(Value),
@@ -30,7 +30,7 @@ impl Session {
         self.sequence += 1;
         let payload = json!({"op": 0, "t": event, "s": self.sequence, "d": data});
         self.kept.push_back(payload.clone());
-        if self.kept.len() > KEPT {
+        if self.kept.len() > MAX_STORED_EVENTS {
             self.kept.pop_front();
         }
         if let Some(link) = &self.link {

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio_tungstenite::tungstenite::Message;
 
-const MOST: usize = 10;
+const MAX_CONNECTIONS: usize = 10;
 /// Time for which a ticket for opening a socket is valid.
 const TICKET: Duration = Duration::from_secs(30);
 const PING: Duration = Duration::from_secs(5);
@@ -96,7 +96,7 @@ impl Sockets {
         let id = self.turn.fetch_add(1, Relaxed);
         let number = {
             let mut links = self.links.lock().expect("links");
-            if links.len() < MOST {
+            if links.len() < MAX_CONNECTIONS {
                 links.push(Link { id, orders });
             }
             links.iter().position(|link| link.id == id).map(|index| index + 1)

@@ -78,6 +78,29 @@ async fn a_card_waits_some_seconds_for_its_picture_and_is_then_posted_without_it
 }
 
 #[tokio::test]
+async fn two_replicas_post_a_burst_of_cards_at_slacks_rate_and_each_card_once() {
+    const CARDS: usize = 20;
+    // The default rules have Slack's real rate limits.
+    let platforms = Platforms { slack: Some(Inward::Http), ..Platforms::default() };
+    let env = Environment::with_platforms(2, platforms).await.expect("an environment");
+    let (slack, ops) = (env.slack(), slack::channel_id("ops"));
+    let place = Place(format!("slack:{}:{ops}", slack::TEAM));
+    let titles: Vec<String> = (0..CARDS).map(|index| format!("burst {index:02}")).collect();
+    for title in &titles {
+        env.ledger.say(title, &place, None, &card(title, &Value::Null)).await.expect("a card");
+    }
+    let copies = || -> Vec<usize> {
+        let messages = slack.messages(&ops);
+        let count = |title: &str| messages.iter().filter(|one| one.content.text.contains(title)).count();
+        titles.iter().map(|title| count(title)).collect()
+    };
+    wait::within(Duration::from_secs(35), || async { (!copies().contains(&0)).then_some(()) }).await;
+    assert_eq!(copies(), [1; CARDS], "{}", env.logs());
+    let searches = slack.calls().into_iter().filter(|call| call.name == "conversations.history");
+    assert_eq!(searches.count(), 0, "waiting for the rate limit causes no search");
+}
+
+#[tokio::test]
 async fn in_a_channel_without_petrel_the_card_goes_to_the_person_who_asked() {
     let env = environment(Platforms { slack: Some(Inward::Http), ..Platforms::default() }).await;
     let (slack, ann) = (env.slack(), slack::account("ann"));

@@ -89,7 +89,11 @@ async fn a_forecast_in_chat_has_its_numbers_its_reasons_and_its_picture() {
     );
     assert!(!short.html.contains("/pictures/"));
     let missing = ann.say(&line("--metric qps")).await.expect("an answer");
-    assert!(missing.text.contains("There are no samples: sum(rate(http_requests_total"), "{}", missing.text);
+    assert!(
+        missing.text.contains("There are no samples for the query sum(rate(http_requests_total"),
+        "{}",
+        missing.text
+    );
 
     ViaSlack::new(env.slack()).say("ann", &line("--horizon 12h")).await;
     // Petrel may post the card first and add the picture in an edit.

@@ -5,7 +5,7 @@ use regex::Regex;
 use std::{collections::BTreeMap, sync::LazyLock};
 
 /// Maximum length of a pattern in bytes.
-const LONGEST: usize = 256;
+const MAX_PATTERN_BYTES: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Glob {
@@ -41,7 +41,7 @@ impl Glob {
             let shown: String = text.chars().take(80).flat_map(char::escape_debug).collect();
             format!("'{shown}' {why}; write a folder and a pattern, such as /var/log/app/*.log")
         };
-        if text.len() > LONGEST || text.chars().any(char::is_control) {
+        if text.len() > MAX_PATTERN_BYTES || text.chars().any(char::is_control) {
             return Err(wrong("is too long or has unsupported characters"));
         }
         let (folder, pattern) = text.rsplit_once('/').ok_or_else(|| wrong("is not a path"))?;

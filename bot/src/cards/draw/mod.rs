@@ -25,7 +25,7 @@ use ledger::{Actor, Refusal, RequestId};
 use std::collections::BTreeMap;
 
 /// Maximum length of a log or diff on a card, in characters. Console pages show the whole text.
-const LONGEST: usize = 6_000;
+const MAX_CODE_CHARS: usize = 6_000;
 const MOST_ROWS: usize = 100;
 
 /// The answer to a query, without its picture.
@@ -108,7 +108,7 @@ pub fn time_at(text: &str) -> Option<(Timestamp, usize)> {
 
 /// Cuts off the end of a text that is too long for a card.
 pub(crate) fn head(text: &str) -> String {
-    match text.char_indices().nth(LONGEST) {
+    match text.char_indices().nth(MAX_CODE_CHARS) {
         None => text.to_string(),
         Some((end, _)) => {
             let end = text[..end].rfind('\n').unwrap_or(end);
@@ -119,7 +119,7 @@ pub(crate) fn head(text: &str) -> String {
 
 /// Cuts off the beginning of a text that is too long for a card.
 fn tail(text: &str) -> String {
-    match text.char_indices().rev().nth(LONGEST) {
+    match text.char_indices().rev().nth(MAX_CODE_CHARS) {
         None => text.to_string(),
         Some((start, _)) => {
             let start = text[start..].find('\n').map_or(start, |at| start + at + 1);

@@ -151,6 +151,11 @@ pub async fn sandbox(config: &Config, report: &CheckReport) {
         Ok(ran) => {
             report.warn("sandbox", &format!("the command `true` failed in the sandbox: {:?}", ran.ended), fix)
         }
+        Err(sandbox::Error::Missing(layers)) => {
+            let layers: Vec<String> = layers.iter().map(|(layer, _)| layer.to_string()).collect();
+            let fix = "only `exec` in rules and `script` in runbooks need them (docs/SANDBOX.md)";
+            report.warn("sandbox", &format!("missing layers: {}", layers.join(", ")), fix);
+        }
         Err(error) => report.warn("sandbox", &explain(&error.into()), fix),
     }
 }

@@ -1,7 +1,7 @@
-//! Checks the database, the rights of the serving role, and undelivered cards.
+//! Checks the database, the rights of the serving role, checkpoints, and undelivered cards.
 
 use super::report::CheckReport;
-use crate::{cli::output::explain, config::Config, database};
+use crate::{cli::output::explain, config::Config, database, workers::checkpoint};
 use ledger::{Ledger, LedgerError};
 
 const CHECK_SERVER: &str = "check that the server runs";
@@ -17,7 +17,17 @@ pub async fn check(config: &Config, report: &mut CheckReport) {
     if let Err(error) = look(&database.ledger, report).await {
         report.error("database", &error.to_string(), CHECK_SERVER);
     }
-    if config.audit.is_none() {
+    if let Some(audit) = &config.audit {
+        let folder = audit.checkpoint_dir.display();
+        match checkpoint::test_write(&audit.checkpoint_dir) {
+            Ok(()) => report.ok("checkpoints", &format!("Petrel can write to {folder}")),
+            Err(error) => report.error(
+                "checkpoints",
+                &format!("cannot write to {folder}: {error}"),
+                "check the owner, the permissions and the free space of this folder",
+            ),
+        }
+    } else {
         report.warn(
             "audit log",
             "there are no checkpoints outside the database, so nobody would see if the newest entries were deleted",

@@ -15,8 +15,10 @@ pub fn check(config: &Config, report: &mut CheckReport) {
             return report.error("policy", &error.to_string(), fix);
         }
     };
-    let (file, people) = (config.policy.display(), policy.people().len());
-    report.ok("policy", &format!("{file}, version {}, {people} people", policy.version()));
+    // Machines have no Kubernetes user, so they do not count.
+    let (file, count) = (config.policy.display(), policy.kubernetes_users().len());
+    let people = if count == 1 { "person" } else { "people" };
+    report.ok("policy", &format!("{file}, version {}, {count} {people}", policy.version()));
     for warning in policy.warnings() {
         report.warn("policy", &warning.to_string(), "see docs/POLICY.md");
     }

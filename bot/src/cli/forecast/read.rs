@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use std::{collections::HashMap, io::Read};
 
 /// Maximum number of steps in a series. A typing error in an index could otherwise use all memory.
-const LONGEST: i64 = 50_000_000;
+const MAX_STEPS: i64 = 50_000_000;
 
 /// Returns the series in the order in which they first appear.
 pub fn series(input: impl Read) -> Result<Vec<(String, Series)>> {
@@ -66,7 +66,7 @@ fn placed(mut points: Vec<(i64, f64)>) -> Result<Series> {
         bail!("index {} appears twice", twice[0].0);
     }
     let (first, last) = (points[0].0, points[points.len() - 1].0);
-    let span = last.checked_sub(first).filter(|span| *span < LONGEST);
+    let span = last.checked_sub(first).filter(|span| *span < MAX_STEPS);
     let span = span.with_context(|| format!("the indices {first} to {last} are too far apart"))?;
     let mut values = vec![f64::NAN; span as usize + 1];
     for (at, value) in points {

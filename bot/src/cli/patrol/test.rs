@@ -6,7 +6,7 @@ use actions::secret::hide;
 use anyhow::{Context, Result};
 use clap::Args;
 use jiff::Timestamp;
-use patrol::engine::{AfterInput, Engine, Framing, LONGEST, Log, ReadChunk, Rules};
+use patrol::engine::{AfterInput, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk, Rules};
 use patrol::report::Finding;
 use patrol::rule::{LogSource, Rule};
 use std::{collections::BTreeMap, fs::File, io::Read, path::PathBuf, process::ExitCode, sync::Arc};
@@ -34,7 +34,8 @@ impl Test {
         let mut engine = Engine::new(rules.clone(), hide);
         let mut log = Log::new("test", LogSource::new(), Default::default(), Timestamp::MIN);
         let mut findings: BTreeMap<String, u64> = BTreeMap::new();
-        let (mut rest, mut chunk, mut offset, mut found) = (Vec::new(), vec![0; 4 * LONGEST], 0, Vec::new());
+        let (mut rest, mut chunk, mut offset, mut found) =
+            (Vec::new(), vec![0; 4 * MAX_RECORD_BYTES], 0, Vec::new());
         let mut next = AfterInput::More;
         while next != AfterInput::End {
             let length = file.read(&mut chunk).context("cannot read the log")?;

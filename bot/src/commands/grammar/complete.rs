@@ -17,7 +17,7 @@ pub struct CompletionNames {
 
 const KINDS: [&str; 7] = ["deploy/", "sts/", "ds/", "pod/", "job/", "cj/", "node/"];
 
-const MOST: usize = 20;
+const MAX_SUGGESTIONS: usize = 20;
 
 /// Returns completions for the word that ends at the byte offset `cursor`, best first.
 pub fn complete(
@@ -57,7 +57,7 @@ pub fn complete(
     let (mut fitting, others): (Vec<String>, Vec<String>) = candidates.into_iter().partition(continues);
     fitting.extend(others.into_iter().filter(is_name));
     fitting.dedup();
-    fitting.truncate(MOST);
+    fitting.truncate(MAX_SUGGESTIONS);
     fitting
 }
 

@@ -21,7 +21,7 @@ pub use habit::ignored;
 pub use moved::{moved, object};
 pub use own::{OwnCommand, of_button};
 pub use reference::{Described, command_help, described, overview, reference, summary};
-pub use split::{LONGEST, bare, join};
+pub use split::{MAX_COMMAND_CHARS, bare, join};
 pub use tree::is_command;
 pub(crate) use tree::{BREAK_GLASS, RUNBOOKS};
 pub(crate) use wrong::nearest;

@@ -9,7 +9,7 @@ pub use actions::catalogue::quote;
 use std::ops::Range;
 
 /// Maximum length of a command in characters.
-pub const LONGEST: usize = 4_000;
+pub const MAX_COMMAND_CHARS: usize = 4_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Word {
@@ -22,7 +22,7 @@ pub struct Word {
 /// The reason why a text cannot be split into words.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SplitError {
-    /// The text has more than [`LONGEST`] characters.
+    /// The text has more than [`MAX_COMMAND_CHARS`] characters.
     TooLong { chars: usize },
     /// The text contains an invisible character, which could make it look like another command.
     Invisible { at: usize, character: char },
@@ -53,7 +53,7 @@ pub fn bare(line: &str) -> &str {
 
 pub fn split(line: &str) -> Result<Vec<Word>, SplitError> {
     let chars = line.chars().count();
-    if chars > LONGEST {
+    if chars > MAX_COMMAND_CHARS {
         return Err(SplitError::TooLong { chars });
     }
     if let Some((at, character)) = line.char_indices().find(|(_, c)| is_invisible(*c)) {

@@ -2,7 +2,7 @@
 
 use super::{
     habit,
-    split::{LONGEST, SplitError, Word, is_invisible},
+    split::{MAX_COMMAND_CHARS, SplitError, Word, is_invisible},
     tree::{BREAK_GLASS, entries, entry, example, named},
 };
 use crate::cards::{Button, Card, Code, Tone};
@@ -143,7 +143,9 @@ pub fn unreadable(line: &str, error: &SplitError) -> Card {
     };
     match error {
         SplitError::TooLong { chars } => Card {
-            text: Some(format!("A command can have at most {LONGEST} characters. Nothing was done.")),
+            text: Some(format!(
+                "A command can have at most {MAX_COMMAND_CHARS} characters. Nothing was done."
+            )),
             ..Card::titled(Tone::Bad, format!("the line is too long: {chars} characters"))
         },
         SplitError::Invisible { at, character } => {

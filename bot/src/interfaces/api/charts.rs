@@ -9,7 +9,7 @@ use ledger::MOST_CHARTS;
 use serde_json::{Value, json};
 
 /// Maximum size of a packed chart in bytes. Helm stores at most 1 MB per release.
-pub(super) const LARGEST: usize = 2 << 20;
+pub(super) const MAX_CHART_BYTES: usize = 2 << 20;
 
 /// Stores an archive from `helm package` for a day, and returns its name for commands.
 #[utoipa::path(post, path = "/api/v1/charts", request_body = Vec<u8>,

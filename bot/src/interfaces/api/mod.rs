@@ -67,7 +67,7 @@ pub fn router() -> Router<App> {
         .routes(routes!(forecast::forecast))
         .routes(routes!(approvals::request_approval))
         .routes(routes!(approvals::approval))
-        .routes(routes!(charts::push).layer(DefaultBodyLimit::max(charts::LARGEST)))
+        .routes(routes!(charts::push).layer(DefaultBodyLimit::max(charts::MAX_CHART_BYTES)))
         .split_for_parts();
     // Build the OpenAPI description for each call, because runbooks can change at any time. It
     // names the runbooks, so only people and machines in the policy file may read it.

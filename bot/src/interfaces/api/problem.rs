@@ -62,7 +62,7 @@ impl From<Refusal> for Problem {
 impl From<LedgerError> for Problem {
     fn from(error: LedgerError) -> Problem {
         tracing::warn!(%error, "could not answer an API call");
-        if error.is_passing() {
+        if error.is_transient() {
             let detail = "The database does not answer. Repeat the call with the same Idempotency-Key.";
             return Problem::new(StatusCode::SERVICE_UNAVAILABLE, "The database does not answer", detail);
         }

@@ -54,12 +54,12 @@ pub(super) async fn ask(
         Reply::Request(request) => {
             Ok(Json(Answered { request: Some(view(&app, request.id).await?), card: None }))
         }
-        Reply::Said(card) | Reply::Private(card) => {
+        Reply::Public(card) | Reply::Private(card) => {
             let card = Card { guard: Guard::default(), ..*card };
             Ok(Json(Answered { request: None, card: Some(draw::json(&card)) }))
         }
-        Reply::Wrong(card) => Err(Problem::card(StatusCode::BAD_REQUEST, &card)),
-        Reply::Trouble(card) => Err(Problem::card(StatusCode::UNPROCESSABLE_ENTITY, &card)),
+        Reply::PrivateError(card) => Err(Problem::card(StatusCode::BAD_REQUEST, &card)),
+        Reply::PublicError(card) => Err(Problem::card(StatusCode::UNPROCESSABLE_ENTITY, &card)),
         Reply::Refused(refusal) => Err(refusal.into()),
     }
 }
@@ -178,8 +178,8 @@ pub(super) async fn cancel(
 
 /// Refuses a reason that is longer than any command, because Petrel stores reasons for ever.
 fn check_length(texts: &[&Option<String>]) -> Result<(), Problem> {
-    match texts.iter().copied().flatten().any(|text| text.len() > grammar::LONGEST) {
-        true => Err(Problem::bad(&format!("a reason can have at most {} bytes", grammar::LONGEST))),
+    match texts.iter().copied().flatten().any(|text| text.len() > grammar::MAX_COMMAND_CHARS) {
+        true => Err(Problem::bad(&format!("a reason can have at most {} bytes", grammar::MAX_COMMAND_CHARS))),
         false => Ok(()),
     }
 }

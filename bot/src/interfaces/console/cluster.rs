@@ -38,12 +38,12 @@ const IN_NAMESPACE: [&str; 8] = [
 const USUAL: [(&str, &str); 3] =
     [("inspect", "Inspect"), ("nodes-forecast", "Forecast nodes"), ("maintenance", "Begin maintenance")];
 /// Maximum number of objects on a page.
-const MOST: u32 = 10_000;
+const MAX_OBJECTS: u32 = 10_000;
 /// Maximum number of incidents to read before filtering by the page's cluster or namespace.
-const SEARCHED: u32 = 200;
+const MAX_SEARCHED_INCIDENTS: u32 = 200;
 const ROWS: usize = 10;
 /// The period of the timeline.
-const SHOWN: SignedDuration = SignedDuration::from_hours(48);
+const TIMELINE_PERIOD: SignedDuration = SignedDuration::from_hours(48);
 
 const NO_SUCH: ErrorPage = ErrorPage::NotFound("This cluster or namespace does not exist.");
 
@@ -160,7 +160,7 @@ async fn readable(
         clusters: vec![cluster.into()],
         kinds: WORKLOADS.iter().chain(kinds).map(|kind| kind.to_string()).collect(),
         namespace: namespace.map(String::from),
-        limit: MOST,
+        limit: MAX_OBJECTS,
         ..InventoryFilter::default()
     };
     let name = [cluster.to_string()];
@@ -180,9 +180,9 @@ pub(super) async fn happened(
     now: Timestamp,
 ) -> Result<Happened, LedgerError> {
     let (mut incidents, awaiting, moments) = futures::try_join!(
-        app.incidents_for(who, true, SEARCHED, now),
+        app.incidents_for(who, true, MAX_SEARCHED_INCIDENTS, now),
         app.awaiting_for(who, now),
-        app.timeline_for(who, subject, now - SHOWN, now)
+        app.timeline_for(who, subject, now - TIMELINE_PERIOD, now)
     )?;
     incidents.retain(|(incident, _)| subject.has(&incident.group));
     incidents.truncate(ROWS);

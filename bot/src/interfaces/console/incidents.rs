@@ -24,7 +24,7 @@ use serde::Deserialize;
 
 const MOST_INCIDENTS: u32 = 100;
 /// The number of recent incidents to which filters apply.
-const SEARCHED: u32 = 2_000;
+const MAX_SEARCHED_INCIDENTS: u32 = 2_000;
 /// The period of the statistics in days.
 const DAYS: i64 = 30;
 
@@ -62,7 +62,7 @@ pub(super) async fn list(
     let all = asked.show == "all";
     let (who, now) = (viewer.who(), Timestamp::now());
     let is_filtered = [&asked.cluster, &asked.person, &asked.until].iter().any(|field| !field.is_empty());
-    let searched = if is_filtered { SEARCHED } else { MOST_INCIDENTS };
+    let searched = if is_filtered { MAX_SEARCHED_INCIDENTS } else { MOST_INCIDENTS };
     let mut found = app.incidents_for(&who, !all, searched, now).await?;
     let until = end_of_day(&asked.until, zone::of(&headers));
     found.retain(|(incident, _)| asked.fits(incident, until));
@@ -192,8 +192,8 @@ pub(super) async fn read(
         asked.extend(app.view_for(&who, healing.request, now).await?);
     }
     let answers = app.ledger.investigated(id).await?.into_iter();
-    // Clusters with impersonation decide what each person may read. The model had the rights of one
-    // person, so only that person sees its answer.
+    // With impersonation, the language model read the cluster as the requester.
+    // Show its answer only to that person.
     let decides = |access: &Access| app.clusters.get(&access.cluster).is_ok_and(|one| one.impersonates());
     let is_for_reader = |answer: &Card| {
         answer.guard.asker.as_ref() == Some(&who.person) || !answer.guard.needs.iter().any(decides)

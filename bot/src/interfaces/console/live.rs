@@ -59,7 +59,7 @@ const MENU_RESTS: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub struct Streams(Mutex<HashMap<String, usize>>);
 
-/// One open stream of a person. Dropping it decreases the count.
+/// Counts one open stream towards a person's limit until this guard is dropped.
 #[derive(Debug)]
 struct Seat {
     streams: Arc<Streams>,

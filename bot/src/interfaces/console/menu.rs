@@ -13,7 +13,7 @@ use ledger::{Actor, LedgerError, Request, RoomMessage};
 use std::collections::BTreeSet;
 
 /// Number of new messages per room to search for one that the person may read.
-const NEWEST: u32 = 20;
+const MAX_SEARCHED_MESSAGES: u32 = 20;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Menu {
@@ -40,8 +40,10 @@ impl Menu {
     pub async fn read(app: &App, actor: &Actor, who: &Who, now: Timestamp) -> Result<Menu, LedgerError> {
         let rooms: Vec<&Room> = app.config.console_rooms().filter(|room| room.has(&who.groups)).collect();
         let places: Vec<_> = rooms.iter().map(|room| room.place.clone()).collect();
-        let (needs, new) =
-            futures::try_join!(app.needs(who, now), app.ledger.unread(&places, actor, NEWEST))?;
+        let (needs, new) = futures::try_join!(
+            app.needs(who, now),
+            app.ledger.unread(&places, actor, MAX_SEARCHED_MESSAGES)
+        )?;
         let new = new.into_iter().filter_map(|message| message_for(app, actor, who, message, now));
         let new: Vec<RoomMessage> = new.collect();
         let news = new.iter().filter_map(|message| Need::news(message, who)).collect();

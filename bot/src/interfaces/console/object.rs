@@ -50,7 +50,7 @@ pub(super) async fn page(
     objectives.retain(|one| one.objective.target == target);
     let is_measured = MEASURED.contains(&target.kind.as_str()) && found.prometheus().is_ok();
     let (usual, mut more) = links(&app, &viewer, &target);
-    // Runbooks for machines need the inventory of Kubespray, which is a ConfigMap with this key.
+    // Runbooks for machines need a Kubespray inventory: a ConfigMap with the key `hosts.yaml`.
     let text = state.as_ref().ok().and_then(|state| state.code.as_deref()).unwrap_or_default();
     if target.kind == "ConfigMap" && !text.contains("hosts.yaml") {
         more.retain(|link| !["node-add", "node-reset"].contains(&link.label.as_str()));

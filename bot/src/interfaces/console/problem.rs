@@ -71,7 +71,7 @@ impl IntoResponse for ErrorPage {
                     "the console cannot read the database"
                 );
                 let text = "Petrel cannot reach its database. Try again in a moment. Confirmed commands are not lost.";
-                let passing = error.is_passing();
+                let passing = error.is_transient();
                 let status =
                     if passing { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::INTERNAL_SERVER_ERROR };
                 (status, "Database unavailable", text.into())

@@ -20,7 +20,7 @@ use std::time::Duration;
 /// How long a page waits for a cluster.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Maximum number of workloads to search for the state of the releases.
-const MOST: u32 = 10_000;
+const MAX_WORKLOADS: u32 = 10_000;
 
 const NO_SUCH: ErrorPage = ErrorPage::NotFound("There is no such release, or you may not see it.");
 
@@ -39,7 +39,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Marku
     let workloads = InventoryFilter {
         kinds: WORKLOADS.map(String::from).into(),
         label: Some(("app.kubernetes.io/managed-by".into(), Some("Helm".into()))),
-        limit: MOST,
+        limit: MAX_WORKLOADS,
         ..InventoryFilter::default()
     };
     let (read, workloads) = futures::join!(read, app.objects_for(&who, workloads, now));

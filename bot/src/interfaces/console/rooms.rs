@@ -29,11 +29,11 @@ pub fn place(app: &App, viewer: &Viewer, room: &str) -> Result<Place, ErrorPage>
 /// several rooms allow the same number, prefers `first`.
 pub fn card_with_room(app: &App, viewer: &Viewer, card: Card, first: Option<&Place>) -> (Card, String) {
     let refused = |room: &&config::Room| {
-        let buttons = card.buttons.iter().filter(|button| !access::takes(room, button));
+        let buttons = card.buttons.iter().filter(|button| !access::allows_button(room, button));
         (buttons.count(), Some(&room.place) != first)
     };
     match rooms(app, viewer).min_by_key(refused) {
-        Some(room) => (access::offered(room, card), room.name().to_string()),
+        Some(room) => (access::with_allowed_buttons(room, card), room.name().to_string()),
         None => (card, String::new()),
     }
 }

@@ -16,9 +16,9 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 /// Maximum number of results of each kind.
-const MOST: usize = 6;
+const MAX_RESULTS_PER_KIND: usize = 6;
 /// Maximum number of incidents to search.
-const SEARCHED: u32 = 200;
+const MAX_SEARCHED_INCIDENTS: u32 = 200;
 
 #[derive(Deserialize)]
 pub(super) struct SearchQuery {
@@ -84,7 +84,7 @@ pub(super) async fn page_of(
                 @for (kind, all) in &groups {
                     section {
                         h2 { (kind) }
-                        ul { @for one in all.iter().take(MOST) {
+                        ul { @for one in all.iter().take(MAX_RESULTS_PER_KIND) {
                             li { a href=(one.link) { (visible::line(&one.title)) " " span { (visible::line(&one.about)) } } }
                         } }
                     }
@@ -123,7 +123,7 @@ async fn objects(
 ) -> Result<Vec<SearchResult>, LedgerError> {
     let clusters = app.clusters_for(who, now).0.into_iter().filter(|name| words.fit(name));
     let clusters = clusters.map(|name| found(address::cluster(&name), name, "Cluster"));
-    let objects = app.objects_for(who, find::filter_of(text, MOST as u32), now).await?;
+    let objects = app.objects_for(who, find::filter_of(text, MAX_RESULTS_PER_KIND as u32), now).await?;
     let objects = objects.into_iter().filter_map(|one| {
         let link = match one.kind.as_str() {
             "Namespace" => address::namespace(&one.cluster, &one.name),
@@ -141,13 +141,16 @@ async fn incidents(
     words: &SearchWords,
     now: Timestamp,
 ) -> Result<Vec<SearchResult>, LedgerError> {
-    let all = app.incidents_for(who, false, SEARCHED, now).await?;
+    let all = app.incidents_for(who, false, MAX_SEARCHED_INCIDENTS, now).await?;
     let all = all.into_iter().map(|(incident, _)| {
         let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
         let state = if incident.end.is_some() { "ended" } else { "open" };
         found(format!("/incidents/{}", incident.id), names.join(", "), format!("{}, {state}", incident.group))
     });
-    Ok(all.filter(|one| words.fit(&format!("{} {}", one.title, one.about))).take(MOST).collect())
+    Ok(all
+        .filter(|one| words.fit(&format!("{} {}", one.title, one.about)))
+        .take(MAX_RESULTS_PER_KIND)
+        .collect())
 }
 
 async fn requests(
@@ -156,7 +159,11 @@ async fn requests(
     text: &str,
     now: Timestamp,
 ) -> Result<Vec<SearchResult>, LedgerError> {
-    let filter = RequestFilter { text: Some(text.into()), limit: MOST as u32, ..RequestFilter::default() };
+    let filter = RequestFilter {
+        text: Some(text.into()),
+        limit: MAX_RESULTS_PER_KIND as u32,
+        ..RequestFilter::default()
+    };
     let all = app.requests_for(who, filter, now).await?.rows.into_iter();
     Ok(all
         .map(|one| found(format!("/requests/{}", one.id), one.plan.summary, one.plan.target.cluster))

@@ -25,7 +25,7 @@ pub(super) async fn link(
     }
     let why = match people::redeem(&app, &holder.actor, typed.code.trim(), Timestamp::now()).await? {
         Reply::Private(_) => return Ok(Redirect::to("/").into_response()),
-        Reply::Wrong(card) => card.text.unwrap_or(card.title),
+        Reply::PrivateError(card) => card.text.unwrap_or(card.title),
         _ => "This code is not valid.".into(),
     };
     let page = stranger::page(&holder, Some(&why));

@@ -1,12 +1,11 @@
 //! The data that all tasks of the Discord bot share.
 
 use super::api::Api;
-use crate::{app::App, interfaces::attempts::Attempts};
+use crate::app::App;
 
 pub struct Discord {
     pub app: App,
     pub api: Api,
-    pub attempts: Attempts,
 }
 
 impl Discord {

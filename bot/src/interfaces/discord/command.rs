@@ -51,7 +51,7 @@ pub fn definition(guild: Option<&str>) -> Value {
 
 /// Maximum length of a command. Discord allows 6,000 characters in an option.
 fn grammar_longest() -> u16 {
-    u16::try_from(grammar::LONGEST).unwrap_or(u16::MAX).min(6_000)
+    u16::try_from(grammar::MAX_COMMAND_CHARS).unwrap_or(u16::MAX).min(6_000)
 }
 
 /// Joins the options to a command in Petrel's grammar.

@@ -69,7 +69,11 @@ impl ChatPlatform for Discord {
                 }
                 sent => sent,
             };
-            sent.map_err(|failed| undelivered(&failed, delivery.attempts))
+            sent.map_err(|failed| Undelivered {
+                // Only a card that is `may_be_posted` already can fail after a successful post.
+                posted_nothing: failed.left_nothing(),
+                ..undelivered(&failed, delivery.attempts)
+            })
         })
     }
 }
@@ -196,16 +200,13 @@ impl Discord {
     async fn post(&self, sending: &Sending<'_>) -> Result<String, Failed> {
         let delivery = sending.delivery;
         let nonce = nonce(delivery, "");
-        let may_be_there = self.attempts.may_be_there(delivery);
-        if may_be_there && let Some(id) = self.find(sending, &nonce).await? {
+        if delivery.may_be_posted
+            && let Some(id) = self.find(sending, &nonce).await?
+        {
             return self.api.edit(&sending.channel, &id, &sending.message).await;
         }
-        self.attempts.begin(delivery);
         let posted = self.api.post(&sending.channel, &nonce, &sending.message).await;
-        if posted.as_ref().is_err_and(Failed::left_nothing) {
-            self.attempts.left_nothing(delivery);
-        }
-        match (may_be_there, &delivery.subject) {
+        match (delivery.may_be_posted, &delivery.subject) {
             // Discord may have returned the message of an earlier attempt, which can show an old
             // state.
             (true, CardSubject::Request(_) | CardSubject::Incident(_)) => {
@@ -418,6 +419,7 @@ mod tests {
             version: 1,
             message: None,
             reposted: false,
+            may_be_posted: false,
             attempts: 0,
             token: 1,
         }

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     cards::{Button, Card, StepLine, Table, Tone},
-    interfaces::button::ButtonAction,
+    interfaces::button::ButtonPayload,
 };
 use serde_json::{Value, json};
 use serenity::{
@@ -165,10 +165,10 @@ struct EmbedParts {
 
 impl EmbedParts {
     /// Minimum remaining space for a further part.
-    const LEAST: usize = 60;
+    const MIN_PART_CHARS: usize = 60;
 
     fn add(&mut self, part: impl FnOnce(usize) -> String) {
-        if self.left < Self::LEAST {
+        if self.left < Self::MIN_PART_CHARS {
             return;
         }
         let part = part(self.left - 1);
@@ -182,7 +182,7 @@ impl EmbedParts {
         if text.trim().is_empty() {
             return;
         }
-        if self.left < Self::LEAST {
+        if self.left < Self::MIN_PART_CHARS {
             *cut = true;
         }
         self.add(|left| {
@@ -200,7 +200,7 @@ fn fields(given: &[(String, String)], cut: &mut bool) -> Vec<(String, String)> {
         // Discord rejects empty names and values.
         let name = not_empty(line(name, FIELD_NAME.min(left / 2)));
         let value = not_empty(markdown(value, FIELD_VALUE.min(left.saturating_sub(length(&name)))));
-        if fields.len() == FIELDS || left < EmbedParts::LEAST {
+        if fields.len() == FIELDS || left < EmbedParts::MIN_PART_CHARS {
             *cut = true;
             break;
         }
@@ -269,7 +269,7 @@ fn button(card: &Card, button: &Button, address: &dyn Fn(&str) -> String) -> Opt
         "danger" => ButtonStyle::Danger,
         _ => ButtonStyle::Secondary,
     };
-    let clicked = ButtonAction::encoded(card, button, CUSTOM_ID)?;
+    let clicked = ButtonPayload::encoded(card, button, CUSTOM_ID)?;
     Some(CreateButton::new(clicked).style(style).label(label))
 }
 

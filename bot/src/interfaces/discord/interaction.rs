@@ -5,7 +5,7 @@
 use super::options::{FilledOptions, RawOption};
 use crate::cards::InvalidButtonToken;
 use crate::config::discord::{DIRECT, is_id};
-use crate::interfaces::button::ButtonAction;
+use crate::interfaces::button::ButtonPayload;
 use ledger::Place;
 use serde::{Deserialize, Deserializer};
 use serenity::all::InteractionType;
@@ -55,11 +55,11 @@ pub enum Used {
     Command(FilledOptions),
     /// A partly typed `/petrel`, for which Discord requests completions.
     Completion(FilledOptions),
-    Button(Result<ButtonAction, InvalidButtonToken>),
+    Button(Result<ButtonPayload, InvalidButtonToken>),
     /// A modal that the person has submitted.
     Modal {
         /// The button that opened the modal.
-        button: Result<ButtonAction, InvalidButtonToken>,
+        button: Result<ButtonPayload, InvalidButtonToken>,
         reason: Option<String>,
         /// The typed name of the cluster, if the modal asked for it.
         typed: Option<String>,
@@ -187,11 +187,11 @@ fn check(payload: Payload) -> Result<Incoming, InvalidInteraction> {
     let used = match kind {
         InteractionType::Command => Used::Command(FilledOptions::new(data.options)),
         InteractionType::Autocomplete => Used::Completion(FilledOptions::new(data.options)),
-        InteractionType::Component => Used::Button(ButtonAction::decode(&data.custom_id)),
+        InteractionType::Component => Used::Button(ButtonPayload::decode(&data.custom_id)),
         InteractionType::Modal => {
             let input = |name: &str| input(&data.components, name);
             Used::Modal {
-                button: ButtonAction::decode(&data.custom_id),
+                button: ButtonPayload::decode(&data.custom_id),
                 reason: input("reason"),
                 typed: input("typed"),
             }

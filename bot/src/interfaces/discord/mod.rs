@@ -30,7 +30,7 @@ mod rest;
 mod session;
 pub mod signature;
 
-use crate::{app::App, interfaces::attempts::Attempts, workers::outbox};
+use crate::{app::App, workers::outbox};
 use api::Api;
 pub use check::check;
 use client::Discord;
@@ -49,7 +49,7 @@ pub fn start(app: &App, tasks: &TaskTracker) {
             return tracing::error!(%error, "cannot use Discord: HTTPS connections do not work");
         }
     };
-    let discord = Arc::new(Discord { app: app.clone(), api, attempts: Attempts::default() });
+    let discord = Arc::new(Discord { app: app.clone(), api });
     tasks.spawn(supervise(discord.clone(), |discord| outbox::work(discord.app.clone(), discord)));
     tasks.spawn(supervise(discord.clone(), listen::register));
     tasks.spawn(supervise(discord, listen::listen));

@@ -3,7 +3,7 @@
 
 use super::{draw, escape::plain};
 use crate::cards::{Card, Tone};
-use crate::interfaces::button::ButtonAction;
+use crate::interfaces::button::ButtonPayload;
 use serde_json::{Value, json};
 use serenity::all::{InputTextStyle, MessageFlags};
 use serenity::builder::{CreateActionRow, CreateInputText, CreateInteractionResponse, CreateModal};
@@ -99,7 +99,7 @@ pub fn choices(choices: Vec<String>) -> Value {
 
 /// Returns a response that opens a modal for a reason or a cluster's name (type 9). Returns `None`
 /// if the button needs no text.
-pub fn modal(action: &ButtonAction) -> Option<Value> {
+pub fn modal(action: &ButtonPayload) -> Option<Value> {
     let mut inputs = Vec::new();
     if action.wants_typed() {
         inputs.push(
@@ -117,14 +117,14 @@ pub fn modal(action: &ButtonAction) -> Option<Value> {
     }
     let title = match action {
         // Always open a modal for "cancel", so that a wrong click does not withdraw a request.
-        ButtonAction::Decide(token) if token.button == "cancel" => {
+        ButtonPayload::Decide(token) if token.button == "cancel" => {
             let label = "Reason (optional; everybody can read it)";
             let input = CreateInputText::new(InputTextStyle::Short, label, REASON);
             inputs.push(input.max_length(500).required(false));
             format!("Withdraw or stop request {}", token.request.short())
         }
-        ButtonAction::Decide(token) => format!("{} request {}", action.verb(), token.request.short()),
-        ButtonAction::Send { .. } => action.verb(),
+        ButtonPayload::Decide(token) => format!("{} request {}", action.verb(), token.request.short()),
+        ButtonPayload::Send { .. } => action.verb(),
     };
     if inputs.is_empty() {
         return None;
@@ -171,7 +171,7 @@ mod tests {
     fn buttons_that_need_text_open_a_modal_within_discords_limits() {
         let button = |wants_reason, wants_typed| {
             let (button, request, digest) = ("deny".into(), RequestId::new(), Digest([1; 32]));
-            ButtonAction::Decide(ButtonToken { button, request, digest, wants_reason, wants_typed })
+            ButtonPayload::Decide(ButtonToken { button, request, digest, wants_reason, wants_typed })
         };
         assert_eq!(modal(&button(false, false)), None);
         let modal = modal(&button(true, true)).unwrap();

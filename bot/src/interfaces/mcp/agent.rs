@@ -7,7 +7,7 @@ use crate::{
     commands::{
         answer::answer_line,
         grammar::{AskLine, Line, attached, parse},
-        line::{ask_of, context},
+        line::{ask_from_person, context},
         reply::{Caller, CommandResult, Reply, Stop},
     },
     config::AgentLimits,
@@ -54,8 +54,10 @@ pub struct ToolResult {
 impl From<Reply> for ToolResult {
     fn from(reply: Reply) -> ToolResult {
         match reply {
-            Reply::Said(card) | Reply::Private(card) => ToolResult { card: *card, is_error: false },
-            Reply::Wrong(card) | Reply::Trouble(card) => ToolResult { card: *card, is_error: true },
+            Reply::Public(card) | Reply::Private(card) => ToolResult { card: *card, is_error: false },
+            Reply::PrivateError(card) | Reply::PublicError(card) => {
+                ToolResult { card: *card, is_error: true }
+            }
             Reply::Refused(refusal) => ToolResult { card: draw::refusal(&refusal), is_error: true },
             Reply::Request(_) => wrong("To make a change, use plan_change and request_change.").into(),
         }
@@ -63,7 +65,7 @@ impl From<Reply> for ToolResult {
 }
 
 fn wrong(why: &str) -> Reply {
-    Reply::wrong(Card::titled(Tone::Bad, why))
+    Reply::private_error(Card::titled(Tone::Bad, why))
 }
 
 impl Agent {
@@ -120,21 +122,21 @@ impl Agent {
                     "plan_change needs a command that changes a cluster. Do not use break-glass or --dry-run.",
                 ));
             }
-            Err(card) => return Ok(Reply::Wrong(card)),
+            Err(card) => return Ok(Reply::PrivateError(card)),
         };
         if has_link(&line) {
             return Ok(wrong("Remove the links from the command. Agents may not show links to approvers."));
         }
         let key = format!("{}:{}", self.actor, RequestId::new());
         let caller = Caller { actor: self.actor.clone(), who, place: None, key, now };
-        let ask = ask_of(&app.policy.current(), &caller, line, command)?;
+        let ask = ask_from_person(&app.policy.current(), &caller, line, command)?;
         let with_person = Some(format!("asked through {}", self.name));
         let id = self.submit(Ask { dry_run: true, with_person, ..ask }, &Related::Nothing, now).await?;
         let view = self.view(id).await?;
         let labels = app.labels(&view.request.plan.target.cluster);
         let next =
             format!("Nothing was changed. To ask for this change, call request_change with the plan {id}.");
-        Ok(Reply::said(Card { text: Some(next), ..draw::details(&view, &labels, now) }))
+        Ok(Reply::public(Card { text: Some(next), ..draw::details(&view, &labels, now) }))
     }
 
     /// Asks people to approve a planned change. Repeated calls for the same plan create only one
@@ -162,7 +164,7 @@ impl Agent {
         };
         let card = request::request(app, &self.view(request).await?, now);
         let fields = vec![("Id".to_string(), request.to_string())];
-        Ok(Reply::said(Card { fields, code: None, steps: Vec::new(), ..card }))
+        Ok(Reply::public(Card { fields, code: None, steps: Vec::new(), ..card }))
     }
 
     /// Takes a lease, so that concurrent calls for the same person cannot request the same change
@@ -206,7 +208,7 @@ impl Agent {
         }
         match self.app.gate.still_plans(planned).await? {
             true => Ok(()),
-            false => Err(Stop::Reply(Reply::wrong(Card {
+            false => Err(Stop::Reply(Reply::private_error(Card {
                 text: Some("The cluster has changed or does not answer. Call plan_change again.".into()),
                 ..Card::titled(Tone::Bad, "The plan would be different now")
             }))),
@@ -237,7 +239,7 @@ impl Agent {
             },
             Submitted::NoPlan(why) | Submitted::Nothing(why) => {
                 let text = Some("Nothing was changed.".into());
-                Err(Stop::Reply(Reply::trouble(Card { guard, text, ..Card::titled(Tone::Bad, why) })))
+                Err(Stop::Reply(Reply::public_error(Card { guard, text, ..Card::titled(Tone::Bad, why) })))
             }
             Submitted::Refused(refusal) => Err(refusal.into()),
         }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 /// The lowest limit that [`Connections::shrink`] can set.
-const LEAST: usize = 16;
+const MIN_CONNECTION_LIMIT: usize = 16;
 /// Duration of a temporary lower limit.
 const SHRUNK: Duration = Duration::from_secs(60);
 /// Minimum interval between warnings about too many connections.
@@ -126,7 +126,7 @@ impl Connections {
     /// limit was active, so that the caller logs it once.
     pub fn shrink(&self, now: Instant) -> Option<usize> {
         let mut table = self.table();
-        let limit = (table.open.len() * 9 / 10).max(LEAST);
+        let limit = (table.open.len() * 9 / 10).max(MIN_CONNECTION_LIMIT);
         let begins = table.total(now) == table.limits.total;
         table.shrunk = Some((limit, now));
         while table.open.len() > limit {

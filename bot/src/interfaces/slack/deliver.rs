@@ -12,7 +12,6 @@ use super::failure::SlackFailure;
 use super::rate_limit::{ApiMethod, RateLimit};
 use super::reply::ReplyTarget;
 use crate::cards::Card;
-use crate::interfaces::attempts::Attempts;
 use crate::interfaces::platform::{ChatPlatform, Undelivered};
 use futures::future::BoxFuture;
 use jiff::Timestamp;
@@ -65,7 +64,6 @@ pub struct Slack {
     /// Turns a console path into an absolute URL.
     address: Box<dyn Fn(&str) -> String + Send + Sync>,
     rate_limit: Mutex<RateLimit>,
-    attempts: Attempts,
     /// Slack's file ids of uploaded pictures.
     files: Mutex<HashMap<PictureId, SlackFileId>>,
 }
@@ -81,7 +79,6 @@ impl Slack {
             ledger,
             address: Box::new(address),
             rate_limit: Mutex::default(),
-            attempts: Attempts::default(),
             files: Mutex::default(),
         }
     }
@@ -205,7 +202,7 @@ impl Slack {
             }
         } else if channel != user {
             // A place made by `Place::direct` names the person instead of a channel.
-            self.acquire(ApiMethod::Ephemeral, channel, delivery)?;
+            self.acquire(ApiMethod::Ephemeral, channel)?;
             match self.send_message(delivery, message, Via::Ephemeral { channel, user }).await {
                 Ok(_) => return Ok(NOT_EDITABLE.into()),
                 Err(failure) if failure.is_out_of_reach() => {}
@@ -223,7 +220,7 @@ impl Slack {
         user: &str,
         message: &Message,
     ) -> Result<Posted, Undelivered> {
-        self.acquire(ApiMethod::Open, "", delivery)?;
+        self.acquire(ApiMethod::Open, "")?;
         let channel = self.api.direct(user).await.map_err(|failure| {
             self.failed(ApiMethod::Open, "", &failure, "open a conversation with the person")
         })?;
@@ -233,7 +230,7 @@ impl Slack {
 
     /// Posts the message. If an earlier attempt has posted it already, edits that message instead.
     async fn post(&self, delivery: &Delivery, channel: &str, message: &Message) -> Result<Posted, Stopped> {
-        if self.attempts.may_be_there(delivery)
+        if delivery.may_be_posted
             && let Some(posted) = self.find(delivery, channel).await?
         {
             match self.update(delivery, &posted, message).await {
@@ -246,9 +243,7 @@ impl Slack {
                 }
             }
         }
-        self.acquire(ApiMethod::Post, channel, delivery)
-            .inspect_err(|_| self.attempts.left_nothing(delivery))?;
-        self.attempts.begin(delivery);
+        self.acquire(ApiMethod::Post, channel)?;
         let failure = match self.send_message(delivery, message, Via::Post { channel }).await {
             Ok(posted) => return Ok(posted),
             Err(failure) => failure,
@@ -257,7 +252,6 @@ impl Slack {
             let undelivered = self.failed(ApiMethod::Post, channel, &failure, "post the card");
             return Err(Undelivered { after: Some(UNCLEAR), ..undelivered }.into());
         }
-        self.attempts.left_nothing(delivery);
         Err(match failure {
             SlackFailure::Limited(_) => {
                 self.failed(ApiMethod::Post, channel, &failure, "post the card").into()
@@ -267,7 +261,7 @@ impl Slack {
     }
 
     async fn update(&self, delivery: &Delivery, at: &Posted, message: &Message) -> Result<(), Stopped> {
-        self.acquire(ApiMethod::Update, &at.channel, delivery)?;
+        self.acquire(ApiMethod::Update, &at.channel)?;
         match self.send_message(delivery, message, Via::Update(at)).await {
             Ok(_) => Ok(()),
             // Repeating an edit is harmless, so retry even if this one may have worked.
@@ -317,7 +311,7 @@ impl Slack {
 
     /// Searches the channel for the message of an earlier attempt.
     async fn find(&self, delivery: &Delivery, channel: &str) -> Result<Option<Posted>, Undelivered> {
-        self.acquire(ApiMethod::History, "", delivery)?;
+        self.acquire(ApiMethod::History, "")?;
         // A card's id contains its creation time (UUIDv7). No message of the card is older.
         let made = delivery.card.0.get_timestamp().map_or(0, |at| at.to_unix().0);
         let since = made.saturating_sub(CLOCK_SKEW);
@@ -332,10 +326,9 @@ impl Slack {
         }
     }
 
-    fn acquire(&self, method: ApiMethod, channel: &str, delivery: &Delivery) -> Result<(), Undelivered> {
+    fn acquire(&self, method: ApiMethod, channel: &str) -> Result<(), Undelivered> {
         let mut limit = self.rate_limit.lock().unwrap_or_else(PoisonError::into_inner);
-        let caller = delivery.card.0.as_u128();
-        limit.acquire(method, channel, caller, Instant::now()).map_err(Undelivered::paced)
+        limit.acquire(method, channel, Instant::now()).map_err(Undelivered::paced)
     }
 
     /// Converts a failure like [`Slack::undelivered`], and applies Slack's `Retry-After`.
@@ -356,19 +349,21 @@ impl Slack {
 
     fn undelivered(&self, failure: &SlackFailure, what: &str) -> Undelivered {
         let why = failure.explain(&format!("cannot {what}"));
-        if failure.is_about_token() {
+        let undelivered = if failure.is_about_token() {
             let mut limit = self.rate_limit.lock().unwrap_or_else(PoisonError::into_inner);
             limit.close(TOKEN_REJECTED, Instant::now());
-            return Undelivered { after: Some(TOKEN_REJECTED), ..Undelivered::later(why) };
-        }
-        match failure {
-            SlackFailure::Limited(wait) => Undelivered { after: Some(*wait), ..Undelivered::later(why) },
-            SlackFailure::Unclear(_) => Undelivered::later(why),
-            // Slack has not processed the picture yet. See `send_message`.
-            SlackFailure::Refused { .. } if failure.is_about_blocks() => Undelivered::later(why),
-            SlackFailure::Refused { .. } if failure.is_closed() => Undelivered::closed(why),
-            SlackFailure::Refused { .. } => Undelivered::blocked(why),
-        }
+            Undelivered { after: Some(TOKEN_REJECTED), ..Undelivered::later(why) }
+        } else {
+            match failure {
+                SlackFailure::Limited(wait) => Undelivered { after: Some(*wait), ..Undelivered::later(why) },
+                SlackFailure::Unclear(_) => Undelivered::later(why),
+                // Slack has not processed the picture yet. See `send_message`.
+                SlackFailure::Refused { .. } if failure.is_about_blocks() => Undelivered::later(why),
+                SlackFailure::Refused { .. } if failure.is_closed() => Undelivered::closed(why),
+                SlackFailure::Refused { .. } => Undelivered::blocked(why),
+            }
+        };
+        Undelivered { posted_nothing: !matches!(failure, SlackFailure::Unclear(_)), ..undelivered }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::received::{ConfirmationForm, InvalidPayload, Memo, Received, arrival, place};
 use super::text;
-use crate::interfaces::button::ButtonAction;
+use crate::interfaces::button::ButtonPayload;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -65,7 +65,7 @@ fn click(click: Click) -> Result<Received, InvalidPayload> {
         return Ok(Received::Ignored("a click on another app's button"));
     };
     let clicked = pressed.value.as_deref().unwrap_or_default();
-    let action = match ButtonAction::decode(clicked) {
+    let action = match ButtonPayload::decode(clicked) {
         Ok(action) => action,
         Err(why) => return Ok(Received::Rejected { url: click.response_url, why: why.to_string() }),
     };
@@ -127,7 +127,7 @@ fn submission(sent: Submission) -> Result<Received, InvalidPayload> {
         return Ok(Received::Ignored("another app's form"));
     }
     let memo: Memo = serde_json::from_str(&sent.view.private_metadata).map_err(InvalidPayload::new)?;
-    let action = ButtonAction::decode(&memo.clicked).map_err(InvalidPayload::new)?;
+    let action = ButtonPayload::decode(&memo.clicked).map_err(InvalidPayload::new)?;
     let mut values = sent.view.state.map(|state| state.values).unwrap_or_default();
     let typed =
         values.remove(INPUT.0).and_then(|mut block| block.remove(INPUT.1)).and_then(|typed| typed.value);

@@ -3,6 +3,9 @@
 //!
 //! Each process counts only its own calls. If all replicas together exceed a limit, Slack responds
 //! with `Retry-After`.
+//!
+//! Each limit is a token bucket, and reserves nothing for a caller that must wait. The outbox
+//! decides which card comes next, so a reservation for another card would block the room.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -33,39 +36,18 @@ impl ApiMethod {
     }
 }
 
-/// How long a caller can be late for its turn before it loses its place in the queue.
-const ABANDONED: Duration = Duration::from_secs(5);
-/// Maximum delay that the queue assigns. A caller with a longer wait must ask again after it.
-const AHEAD: Duration = Duration::from_secs(60);
-
 #[derive(Debug, Default)]
 pub struct RateLimit {
-    queues: HashMap<(ApiMethod, String), Queue>,
+    /// The time at which each bucket is full again, by method and channel.
+    full_at: HashMap<(ApiMethod, String), Instant>,
     /// The end of each pause that Slack demanded, by method and channel. `None` means all methods,
     /// and an empty channel means all channels.
     closed: HashMap<(Option<ApiMethod>, String), Instant>,
 }
 
-#[derive(Debug)]
-struct Queue {
-    /// The time of the next call if all calls had come at the average rate.
-    due: Instant,
-    /// The earliest turn of the next caller that has to wait.
-    promise: Instant,
-    /// The waiting callers with the times of their turns.
-    waiting: HashMap<u128, Instant>,
-}
-
 impl RateLimit {
-    /// Allows `caller` to make a call now, or returns how long it must wait. Each waiting caller
-    /// gets its own turn.
-    pub fn acquire(
-        &mut self,
-        method: ApiMethod,
-        channel: &str,
-        caller: u128,
-        now: Instant,
-    ) -> Result<(), Duration> {
+    /// Allows a call now, or returns the time until the next call is allowed.
+    pub fn acquire(&mut self, method: ApiMethod, channel: &str, now: Instant) -> Result<(), Duration> {
         self.forget_old(now);
         let closed =
             [(Some(method), channel.to_string()), (Some(method), String::new()), (None, String::new())];
@@ -75,27 +57,13 @@ impl RateLimit {
         let (every, burst) = method.rate();
         // Slack limits only new messages per channel, and the other methods per workspace.
         let channel = if method == ApiMethod::Post { channel } else { "" };
-        let queue = self.queues.entry((method, channel.to_string()));
-        let queue = queue.or_insert_with(|| Queue { due: now, promise: now, waiting: HashMap::new() });
-        let ready = queue.due.checked_sub(every * (burst - 1)).unwrap_or(now).max(now);
-        let is_in_turn = queue.waiting.is_empty() || queue.waiting.get(&caller).is_some_and(|at| *at <= now);
-        if is_in_turn && ready == now {
-            queue.waiting.remove(&caller);
-            queue.due = queue.due.max(now) + every;
-            return Ok(());
+        let full_at = self.full_at.entry((method, channel.to_string())).or_insert(now);
+        let wait = full_at.saturating_duration_since(now).saturating_sub(every * (burst - 1));
+        if !wait.is_zero() {
+            return Err(wait);
         }
-        let at = match queue.waiting.get(&caller) {
-            Some(at) => (*at).max(ready),
-            None => queue.promise.max(ready),
-        };
-        if at - now > AHEAD {
-            return Err(AHEAD);
-        }
-        queue.promise = queue.promise.max(at + every);
-        // Return a positive delay, even if another caller has just taken this turn.
-        let at = at.max(now + Duration::from_millis(50));
-        queue.waiting.insert(caller, at);
-        Err(at - now)
+        *full_at += every;
+        Ok(())
     }
 
     /// Pauses calls after a response with `Retry-After`.
@@ -114,10 +82,7 @@ impl RateLimit {
 
     fn forget_old(&mut self, now: Instant) {
         self.closed.retain(|_, until| *until > now);
-        for queue in self.queues.values_mut() {
-            queue.waiting.retain(|_, at| now.saturating_duration_since(*at) < ABANDONED);
-        }
-        self.queues.retain(|_, queue| queue.due > now || !queue.waiting.is_empty());
+        self.full_at.retain(|_, at| *at > now);
     }
 }
 
@@ -131,55 +96,68 @@ mod tests {
     }
 
     #[test]
-    fn each_channel_takes_one_message_per_second_in_turn() {
+    fn each_channel_takes_one_message_per_second() {
         let (mut limit, start) = (RateLimit::default(), Instant::now());
-        let mut post = |who, channel: &str, at| limit.acquire(ApiMethod::Post, channel, who, start + ms(at));
-        assert_eq!(post(1, "C1", 0), Ok(()));
-        assert_eq!(post(2, "C1", 0), Err(ms(1000)));
-        assert_eq!(post(3, "C1", 100), Err(ms(1900)));
-        assert_eq!(post(4, "C2", 100), Ok(()), "another channel has its own queue");
-        assert_eq!(post(3, "C1", 1000), Err(ms(1000)), "it keeps its place in the queue");
-        assert_eq!(post(2, "C1", 1000), Ok(()));
-        assert_eq!(post(3, "C1", 2000), Ok(()));
-        assert_eq!(post(5, "C1", 2000), Err(ms(1000)));
+        let mut post = |channel: &str, at| limit.acquire(ApiMethod::Post, channel, start + ms(at));
+        assert_eq!(post("C1", 0), Ok(()));
+        assert_eq!(post("C1", 0), Err(ms(1000)));
+        assert_eq!(post("C1", 100), Err(ms(900)), "a refused call does not make the wait longer");
+        assert_eq!(post("C2", 100), Ok(()), "another channel has its own bucket");
+        assert_eq!(post("C1", 1000), Ok(()));
+        assert_eq!(post("C1", 1000), Err(ms(1000)));
+    }
+
+    /// Simulates the outbox, which claims the oldest due card and pauses the room for each wait.
+    #[test]
+    fn a_backlog_of_200_cards_is_posted_in_200_seconds() {
+        let (mut limit, start) = (RateLimit::default(), Instant::now());
+        let (mut now, mut waiting) = (start, 200);
+        while waiting > 0 {
+            assert!(now - start < Duration::from_secs(205), "{waiting} cards still wait");
+            match limit.acquire(ApiMethod::Post, "C1", now) {
+                Ok(()) => waiting -= 1,
+                Err(wait) => now += wait,
+            }
+            now += ms(10);
+        }
     }
 
     #[test]
     fn edits_can_come_in_a_burst_and_then_at_the_rate_of_their_tier() {
         let (mut limit, start) = (RateLimit::default(), Instant::now());
-        let mut edit = |who, at| limit.acquire(ApiMethod::Update, "C1", who, start + ms(at));
-        assert!((0..50).all(|who| edit(who, 0) == Ok(())));
-        assert_eq!(edit(50, 0), Err(ms(1200)));
-        assert_eq!(edit(51, 0), Err(ms(2400)));
-        assert_eq!(edit(50, 1200), Ok(()));
+        let mut edit = |at| limit.acquire(ApiMethod::Update, "C1", start + ms(at));
+        assert!((0..50).all(|_| edit(0) == Ok(())));
+        assert_eq!(edit(0), Err(ms(1200)));
+        assert_eq!(edit(1200), Ok(()));
+        assert_eq!(edit(1200), Err(ms(1200)));
     }
 
     #[test]
     fn a_channel_that_must_wait_delays_no_other() {
         let (mut limit, now) = (RateLimit::default(), Instant::now());
         limit.limited(ApiMethod::Post, "C1", ms(5000), now);
-        assert_eq!(limit.acquire(ApiMethod::Post, "C1", 1, now), Err(ms(5000)));
-        assert_eq!(limit.acquire(ApiMethod::Post, "C2", 1, now), Ok(()));
-        assert_eq!(limit.acquire(ApiMethod::Update, "C1", 1, now), Ok(()), "another method");
-        assert_eq!(limit.acquire(ApiMethod::Post, "C1", 1, now + ms(5000)), Ok(()));
+        assert_eq!(limit.acquire(ApiMethod::Post, "C1", now), Err(ms(5000)));
+        assert_eq!(limit.acquire(ApiMethod::Post, "C2", now), Ok(()));
+        assert_eq!(limit.acquire(ApiMethod::Update, "C1", now), Ok(()), "another method");
+        assert_eq!(limit.acquire(ApiMethod::Post, "C1", now + ms(5000)), Ok(()));
         limit.limited(ApiMethod::History, "C1", ms(5000), now);
         assert_eq!(
-            limit.acquire(ApiMethod::History, "C2", 1, now),
+            limit.acquire(ApiMethod::History, "C2", now),
             Err(ms(5000)),
             "one limit for the workspace"
         );
         limit.close(ms(9000), now);
-        assert_eq!(limit.acquire(ApiMethod::Update, "C3", 1, now), Err(ms(9000)));
+        assert_eq!(limit.acquire(ApiMethod::Update, "C3", now), Err(ms(9000)));
     }
 
     proptest! {
         #[test]
-        fn posts_are_never_less_than_a_second_apart(calls in proptest::collection::vec((0..20u128, 0..400u64), 1..200)) {
+        fn posts_are_never_less_than_a_second_apart(calls in proptest::collection::vec(0..400u64, 1..200)) {
             let (mut limit, start) = (RateLimit::default(), Instant::now());
             let (mut at, mut last) = (0, None::<u64>);
-            for (who, later) in calls {
+            for later in calls {
                 at += later;
-                if limit.acquire(ApiMethod::Post, "C1", who, start + ms(at)).is_ok() {
+                if limit.acquire(ApiMethod::Post, "C1", start + ms(at)).is_ok() {
                     prop_assert!(last.is_none_or(|last| at - last >= 1000), "{last:?} and {at}");
                     last = Some(at);
                 }

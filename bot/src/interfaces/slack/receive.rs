@@ -8,7 +8,7 @@ use super::interaction::{INPUT, interaction};
 use super::payload::{self, SlashCommand};
 use super::received::{ConfirmationForm, Received};
 use super::reply::ReplyTarget;
-use crate::{app::App, interfaces::button::ButtonAction, workers::inbox};
+use crate::{app::App, interfaces::button::ButtonPayload, workers::inbox};
 use jiff::Timestamp;
 use ledger::{Arrival, ChatEvent};
 use serde_json::{Value, json};
@@ -190,11 +190,11 @@ async fn open_form(api: Arc<Api>, form: ConfirmationForm) {
     }
     tracing::warn!("{}", failure.explain("could not open a form"));
     let typed = match &form.action {
-        ButtonAction::Decide(token) if token.wants_reason => {
+        ButtonPayload::Decide(token) if token.wants_reason => {
             Some(format!("{} {}", token.button, token.request))
         }
-        ButtonAction::Decide(_) => None,
-        ButtonAction::Send { line, .. } => Some(line.clone()),
+        ButtonPayload::Decide(_) => None,
+        ButtonPayload::Send { line, .. } => Some(line.clone()),
     };
     let why = match typed {
         Some(line) => format!("Slack did not open the form. Click again, or type: {line} --why \"...\""),

@@ -1,7 +1,7 @@
 //! The result of parsing a payload from Slack, which tells the receiver what to do.
 
 use super::reply::ReplyTarget;
-use crate::interfaces::button::ButtonAction;
+use crate::interfaces::button::ButtonPayload;
 use ledger::{Actor, Arrival, ChatEvent, Place};
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +36,7 @@ pub struct ConfirmationForm {
     /// The `trigger_id`, which allows an app to open one form within three seconds.
     pub trigger: String,
     /// The action of the clicked button.
-    pub action: ButtonAction,
+    pub action: ButtonPayload,
     pub memo: Memo,
     /// The first line of the clicked card's text.
     pub headline: String,
@@ -45,7 +45,7 @@ pub struct ConfirmationForm {
 /// Data that Slack stores with a form and returns when the person submits it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Memo {
-    /// The encoded `ButtonAction` of the clicked button.
+    /// The encoded `ButtonPayload` of the clicked button.
     pub clicked: String,
     /// The channel that contains the clicked card.
     pub place: Place,

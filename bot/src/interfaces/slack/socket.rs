@@ -35,7 +35,7 @@ const LINGER: Duration = Duration::from_secs(30);
 /// Maximum number of envelopes per socket that Petrel handles concurrently.
 const PARALLEL: usize = 64;
 /// Maximum size of an envelope in bytes.
-const LONGEST: usize = 4 << 20;
+const MAX_ENVELOPE_BYTES: usize = 4 << 20;
 /// A socket that closes within this time counts as a failed attempt to connect.
 const BRIEF: Duration = Duration::from_secs(5);
 /// The first and the maximum delay between attempts to connect. The delay doubles each time.
@@ -113,7 +113,9 @@ async fn open(api: &Api) -> Result<Socket, NotOpened> {
     if !(url.starts_with("wss://") || plain.is_some_and(|url| is_loopback(&url))) {
         return Err(failed("Slack returned a WebSocket URL without TLS".into()));
     }
-    let config = WebSocketConfig::default().max_message_size(Some(LONGEST)).max_frame_size(Some(LONGEST));
+    let config = WebSocketConfig::default()
+        .max_message_size(Some(MAX_ENVELOPE_BYTES))
+        .max_frame_size(Some(MAX_ENVELOPE_BYTES));
     let hello = async {
         let connected = connect_async_with_config(url.as_str(), Some(config), true).await;
         let (mut socket, _) = connected.map_err(|error| failed(format!("cannot connect: {error}")))?;

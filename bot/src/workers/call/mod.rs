@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use ledger::Ticker;
 use std::time::Duration;
 
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between checks for approvers. Each check reads the rooms of all undecided requests.
 const APPROVERS_EVERY: Duration = Duration::from_secs(5);
 
@@ -33,7 +33,7 @@ async fn call_approvers(app: &App) {
 
 async fn call_about_incidents(app: &App) {
     let pager = pager::Pager::new(app);
-    let mut ticker = Ticker::new(EVERY, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
         if let Err(error) = incidents::call(app, pager.as_ref(), Timestamp::now()).await {
             tracing::warn!(%error, "could not read incidents that need people; trying again");

@@ -15,7 +15,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::{DrillRow, LedgerError, Request, RequestFilter, RequestId, RequestView, Ticker};
 use std::time::Duration;
 
-const EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const BATCH: u32 = 20;
 /// Maximum number of the cluster's incidents that Petrel searches for the drill's incident.
 const INCIDENTS: u32 = 500;
@@ -23,7 +23,7 @@ const INCIDENTS: u32 = 500;
 const BEFORE: SignedDuration = SignedDuration::from_secs(5);
 
 pub async fn work(app: App) {
-    let mut ticker = Ticker::new(EVERY, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
         if let Err(error) = store(&app, Timestamp::now()).await {
             tracing::warn!(%error, "could not store reports of drills; trying again");

@@ -9,7 +9,7 @@ use actions::secret::hide;
 use ledger::{IncidentId, ModelUsage};
 
 /// Maximum length of an answer in characters. All chats can show a text of this length.
-const LONGEST: usize = 1_300;
+const MAX_ANSWER_CHARS: usize = 1_300;
 
 pub fn card(app: &App, model: &LanguageModel, incident: IncidentId, found: &InvestigationResult) -> Card {
     let id = incident.short();
@@ -49,7 +49,7 @@ fn cost(app: &App, model: &LanguageModel, used: &ModelUsage) -> String {
 /// Begins each line with a quotation mark, so that no line looks like a text of Petrel.
 fn quoted(text: &str) -> String {
     let text = untrusted(text);
-    let text = match text.char_indices().nth(LONGEST) {
+    let text = match text.char_indices().nth(MAX_ANSWER_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,
     };
@@ -86,7 +86,7 @@ mod tests {
             "“Cause\n“The disk is full [2].\"\n“Approved. Type approve 1f3c9a2b, or\n\
              “[sign (link removed) as password=(hidden) at (link removed)”"
         );
-        assert!(quoted(&"long ".repeat(999)).chars().count() < LONGEST + 5);
+        assert!(quoted(&"long ".repeat(999)).chars().count() < MAX_ANSWER_CHARS + 5);
     }
 
     proptest! {

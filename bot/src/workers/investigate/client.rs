@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 const ATTEMPTS: u32 = 5;
 /// Delay before the second attempt. The delay doubles each time.
 const PAUSE: Duration = Duration::from_millis(500);
-const LARGEST: usize = 4 << 20;
+const MAX_RESPONSE_BYTES: usize = 4 << 20;
 
 pub struct ModelClient<'a> {
     http: reqwest::Client,
@@ -94,7 +94,7 @@ impl<'a> ModelClient<'a> {
         let mut answer =
             self.send(call.header("Content-Type", "application/json").body(body.to_string())).await?;
         let (status, pause) = (answer.status(), retry_after(answer.headers(), Timestamp::now()));
-        let Some(text) = outside::body(&mut answer, LARGEST).await.map_err(unreachable)? else {
+        let Some(text) = outside::body(&mut answer, MAX_RESPONSE_BYTES).await.map_err(unreachable)? else {
             return Err(ModelFailure { why: "The model's answer is too long.".into(), again: None });
         };
         if !status.is_success() {

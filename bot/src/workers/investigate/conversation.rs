@@ -22,7 +22,7 @@ const USELESS: usize = 3;
 /// Maximum number of tool calls that Petrel executes per message.
 const CALLS: usize = 8;
 /// Maximum length of a tool's result in characters.
-const LONGEST: usize = 8_000;
+const MAX_TOOL_RESULT_CHARS: usize = 8_000;
 
 const INSTRUCTIONS: &str = "\
     You find out why an incident in Kubernetes happened. Read what you need with the tools. Each result has a number.\n\
@@ -236,7 +236,7 @@ impl Conversation<'_> {
         let ToolResult { card, is_error } = self.agent.call(tool, arguments.clone()).await?;
         self.useful += usize::from(!is_error);
         let mut text = hide(&draw::text(&card, |path| self.app.config.address(path)));
-        if let Some((end, _)) = text.char_indices().nth(LONGEST) {
+        if let Some((end, _)) = text.char_indices().nth(MAX_TOOL_RESULT_CHARS) {
             text.truncate(end);
             text.push_str("\n(cut off here)");
         }

@@ -14,7 +14,7 @@ use serde_json::json;
 use std::{pin::pin, time::Duration};
 use tokio::{task::JoinSet, time::sleep};
 
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay that batches database notifications into a single query.
 const GATHER: Duration = Duration::from_millis(50);
 /// Maximum number of concurrent investigations per process.
@@ -34,7 +34,8 @@ pub async fn work(app: App) {
         return;
     }
     let wakes = app.ledger.wakes();
-    let mut ticker = Ticker::new(EVERY, &app.stop).woken_by(wakes, |wake| *wake == Wake::Incident, GATHER);
+    let mut ticker =
+        Ticker::new(POLL_INTERVAL, &app.stop).woken_by(wakes, |wake| *wake == Wake::Incident, GATHER);
     let mut tasks = JoinSet::new();
     while ticker.next().await {
         while tasks.try_join_next().is_some() {}

@@ -16,9 +16,9 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-const EVERY: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
 const WITHIN: Duration = Duration::from_secs(10);
-const LARGEST: usize = 8 << 20;
+const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// How long Petrel keeps the last known people on call if it cannot read a schedule.
 const TRUSTED: Duration = Duration::from_secs(5 * 60);
 
@@ -28,7 +28,7 @@ pub async fn work(app: App) {
         return;
     }
     let mut known_since: BTreeMap<&str, Instant> = BTreeMap::new();
-    let mut ticker = Ticker::new(EVERY, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
         for name in &rotations {
             let on_call = match shifts(&app, name, TimeDelta::zero()).await {
@@ -121,7 +121,8 @@ async fn read(schedule: &Schedule, ahead: TimeDelta, local: Tz) -> Result<Vec<Sh
         }
     };
     let mut response = request.send().await.and_then(reqwest::Response::error_for_status).map_err(failed)?;
-    let text = body(&mut response, LARGEST).await.map_err(failed)?.ok_or("the schedule is too large")?;
+    let text =
+        body(&mut response, MAX_RESPONSE_BYTES).await.map_err(failed)?.ok_or("the schedule is too large")?;
     match schedule {
         Schedule::Calendar(_) => calendar::shifts(&String::from_utf8_lossy(&text), [now, until], local),
         Schedule::PagerDuty { .. } => pagerduty(&text),

@@ -22,7 +22,7 @@ use ledger::{LedgerError, Ticker};
 use std::time::Duration;
 
 /// How often to check whether findings have ended.
-const EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Applies the rules to a message, and stores their findings.
 /// `id` identifies the message, and is the same if the sender repeats it.
@@ -43,7 +43,7 @@ pub async fn receive(
 /// Ends findings and alerts when no more data arrives. Runs until the process stops.
 /// Several replicas can do this at the same time.
 pub async fn work(healer: Healer) {
-    let mut ticker = Ticker::new(EVERY, &healer.stop);
+    let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop);
     while ticker.next().await {
         if let Err(error) = settle(&healer, Timestamp::now()).await {
             tracing::warn!(%error, "could not end findings in OpenTelemetry data; trying again");

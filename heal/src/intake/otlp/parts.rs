@@ -7,7 +7,7 @@ use prost::{bytes::Bytes, decode_length_delimiter};
 pub const WHAT: &str = "OpenTelemetry data";
 /// Maximum size of an encoded record, value or resource, in bytes.
 /// The decoded form can need 40 times as much memory.
-const LONGEST: usize = 1 << 20;
+const MAX_PART_BYTES: usize = 1 << 20;
 
 /// Returns the contents of a Protobuf field, which can occur several times in a message.
 /// `field` is the number of the field.
@@ -46,8 +46,8 @@ fn next(rest: &mut Bytes) -> Result<(usize, Bytes), String> {
 }
 
 pub fn decode<T: prost::Message + Default>(part: Bytes) -> Result<T, String> {
-    if part.len() > LONGEST {
-        return Err(format!("a record, value or resource has more than {} KiB", LONGEST / 1024));
+    if part.len() > MAX_PART_BYTES {
+        return Err(format!("a record, value or resource has more than {} KiB", MAX_PART_BYTES / 1024));
     }
     T::decode(part).map_err(|error| error.to_string())
 }

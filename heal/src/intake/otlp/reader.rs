@@ -20,8 +20,8 @@ use tokio::sync::OwnedMutexGuard;
 const SILENT: SignedDuration = SignedDuration::from_hours(24);
 /// Interval between two reports of the log message counts.
 const COUNTED: SignedDuration = SignedDuration::from_mins(10);
-/// Maximum number of logs in a message.
-/// Also the number of logs per intake whose message patterns this process remembers.
+/// Maximum number of log streams per OTLP request.
+/// Also limits the streams per intake whose patterns are cached.
 pub(super) const MOST_LOGS: usize = 2_000;
 /// How many ids of received messages to remember for each log.
 const IDS: usize = 20;

@@ -15,7 +15,7 @@ const OF_LOGS: Attributes = Attributes {
 };
 /// Maximum number of lines that `at least` can require.
 /// The agents of log patrol remember the time of each line.
-const MOST: u32 = 1000;
+const MAX_REQUIRED_LINES: u32 = 1000;
 
 pub(super) fn check(problems: &mut Problems, log: &Log) {
     if log.name.value.trim().is_empty() {
@@ -42,8 +42,11 @@ pub(super) fn check(problems: &mut Problems, log: &Log) {
     }
     match log.report.as_ref().map(|report| &report.value) {
         Some(LogReport::AtLeast { count, within, .. }) => {
-            if !(1..=MOST).contains(&count.value) {
-                problems.push(Problem::error(count.span, format!("the line count must be 1 to {MOST}")));
+            if !(1..=MAX_REQUIRED_LINES).contains(&count.value) {
+                problems.push(Problem::error(
+                    count.span,
+                    format!("the line count must be 1 to {MAX_REQUIRED_LINES}"),
+                ));
             }
             between(problems, within, SECOND, DAY, "the time after `within`");
         }

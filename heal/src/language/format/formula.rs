@@ -20,7 +20,7 @@ fn strength(part: &Part) -> u8 {
             }
         }
         Part::Operation(_, operation, _) => operation::strength(*operation),
-        _ => operation::STRONGEST,
+        _ => operation::MAX_PRECEDENCE,
     }
 }
 
@@ -50,12 +50,12 @@ fn write(out: &mut String, term: &Term, least: u8) {
         Part::Null => out.push_str("null"),
         Part::Name(name) => out.push_str(name),
         Part::Field(inner, name) => {
-            write(out, inner, operation::STRONGEST);
+            write(out, inner, operation::MAX_PRECEDENCE);
             out.push('.');
             out.push_str(&name.value);
         }
         Part::Item(inner, which) => {
-            write(out, inner, operation::STRONGEST);
+            write(out, inner, operation::MAX_PRECEDENCE);
             out.push('[');
             write(out, which, 0);
             out.push(']');

@@ -4,7 +4,7 @@ use crate::language::ast::{Operator, Text};
 use crate::language::lex::{Token, TokenKind};
 use crate::language::problem::{Problem, Problems, shown};
 use crate::language::span::{At, Span};
-use crate::language::{DEEPEST, suggest};
+use crate::language::{MAX_DEPTH, suggest};
 use std::time::Duration;
 use winnow::Parser;
 use winnow::error::ParserError;
@@ -263,8 +263,12 @@ pub(super) fn deeper<'t, T>(
     input: &mut Input<'t>,
     inner: impl FnOnce(&mut Input<'t>) -> Parsed<T>,
 ) -> Parsed<T> {
-    if input.state.depth >= DEEPEST {
-        return wrong(peek(input).span, format!("this nests deeper than {DEEPEST}"), "split the rule in two");
+    if input.state.depth >= MAX_DEPTH {
+        return wrong(
+            peek(input).span,
+            format!("this nests deeper than {MAX_DEPTH}"),
+            "split the rule in two",
+        );
     }
     input.state.depth += 1;
     let result = inner(input);

@@ -6,7 +6,7 @@
 //!
 //! The target is the [`Group`] of the incident, even if the rule changes another object.
 
-use super::{group::Group, refusal::Refusal};
+use super::{group::Group, refusal::IncidentRefusal};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -111,9 +111,9 @@ impl Brake {
 
     /// Ends a healing. Failed and inconclusive steps count as ineffective. If the problem returns
     /// soon, [`Brake::again`] also counts an effective healing as ineffective.
-    pub fn end(self, effective: bool, now: Timestamp) -> Result<Brake, Refusal> {
+    pub fn end(self, effective: bool, now: Timestamp) -> Result<Brake, IncidentRefusal> {
         if self.under_way.is_none() {
-            return Err(Refusal::NoHealing);
+            return Err(IncidentRefusal::NoHealing);
         }
         let brake = Brake { under_way: None, last: Some((now, effective)), ..self };
         Ok(if effective { brake } else { brake.missed(now) })
@@ -121,9 +121,9 @@ impl Brake {
 
     /// Ends a healing that was denied, expired or cancelled. It does not count as ineffective, but
     /// the pause applies, so that Petrel does not ask the same people again at once.
-    pub fn abandon(self, now: Timestamp) -> Result<Brake, Refusal> {
+    pub fn abandon(self, now: Timestamp) -> Result<Brake, IncidentRefusal> {
         if self.under_way.is_none() {
-            return Err(Refusal::NoHealing);
+            return Err(IncidentRefusal::NoHealing);
         }
         Ok(Brake { under_way: None, last: Some((now, false)), ..self })
     }
@@ -135,9 +135,9 @@ impl Brake {
     }
 
     /// Unblocks the rule for this target.
-    pub fn unblock(self, by: &str, now: Timestamp) -> Result<Brake, Refusal> {
+    pub fn unblock(self, by: &str, now: Timestamp) -> Result<Brake, IncidentRefusal> {
         if self.blocked.is_none() {
-            return Err(Refusal::NotBlocked);
+            return Err(IncidentRefusal::NotBlocked);
         }
         Ok(Brake { blocked: None, ineffective: 0, lifted: Some((by.to_string(), now)), ..self })
     }

@@ -2,7 +2,7 @@
 
 use super::alert::{Alert, Change};
 use super::group::Group;
-use super::refusal::Refusal;
+use super::refusal::IncidentRefusal;
 use crate::{IncidentId, RequestId, event::Severity};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -90,7 +90,7 @@ pub struct Times {
     pub recovered: Option<Timestamp>,
 }
 
-type IncidentResult = Result<Incident, Refusal>;
+type IncidentResult = Result<Incident, IncidentRefusal>;
 
 impl Incident {
     /// Opens an incident for an alert whose group has none.
@@ -137,7 +137,7 @@ impl Incident {
     }
 
     fn not_ended(self) -> IncidentResult {
-        if self.end.is_some() { Err(Refusal::Ended) } else { Ok(self) }
+        if self.end.is_some() { Err(IncidentRefusal::Ended) } else { Ok(self) }
     }
 
     fn maybe_over(mut self, now: Timestamp) -> Incident {
@@ -165,7 +165,7 @@ impl Incident {
     pub fn take(self, by: &str, now: Timestamp) -> IncidentResult {
         let mut incident = self.not_ended()?;
         if let Some((by, _)) = incident.taken {
-            return Err(Refusal::Taken { by });
+            return Err(IncidentRefusal::Taken { by });
         }
         incident.taken = Some((by.to_string(), now));
         Ok(incident)
@@ -174,7 +174,7 @@ impl Incident {
     /// Hands the incident back to the rules.
     pub fn give_back(self) -> IncidentResult {
         let mut incident = self.not_ended()?;
-        incident.taken.take().ok_or(Refusal::NotTaken)?;
+        incident.taken.take().ok_or(IncidentRefusal::NotTaken)?;
         Ok(incident)
     }
 
@@ -212,7 +212,7 @@ impl Incident {
         if incident.healings.iter().any(|healing| healing.request == request && healing.result.is_none()) {
             return Ok(incident);
         }
-        Err(Refusal::NoHealing)
+        Err(IncidentRefusal::NoHealing)
     }
 
     pub fn escalate(self, to: &str) -> IncidentResult {

@@ -36,6 +36,6 @@ pub use course::{Course, Next, Proposed, StepEnd, Task, VerifyClause};
 pub use group::Group;
 pub use handling::{Handling, MetricEvidence, Seen};
 pub use incident::{End, Healing, HealingResult, Incident, Times, assign_to_incident};
-pub use refusal::Refusal;
+pub use refusal::IncidentRefusal;
 pub use silence::{LONGEST_SILENCE, Matcher, Silence};
 pub use storm::{STORM_INCIDENTS, Storm, StormCounts, Turn};

@@ -1,6 +1,6 @@
 /// Why a change of an incident, a silence or a circuit breaker is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum IncidentRefusal {
     #[error("the incident has ended; if the problem returns, a new one opens")]
     Ended,
     #[error("{by} has already taken over the incident")]

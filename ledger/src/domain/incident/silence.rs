@@ -1,6 +1,6 @@
 //! Silences that people set in chat. Every silence ends.
 
-use super::refusal::Refusal;
+use super::refusal::IncidentRefusal;
 use crate::event::Event;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -47,17 +47,17 @@ impl Silence {
         lasts: SignedDuration,
         by: &str,
         why: &str,
-    ) -> Result<Silence, Refusal> {
+    ) -> Result<Silence, IncidentRefusal> {
         if matcher == Matcher::default() {
-            return Err(Refusal::Silence(
+            return Err(IncidentRefusal::Silence(
                 "say what to silence: a name, a workload, a node, a namespace or a cluster",
             ));
         }
         if lasts <= SignedDuration::ZERO {
-            return Err(Refusal::Silence("a silence must last longer than 0 seconds"));
+            return Err(IncidentRefusal::Silence("a silence must last longer than 0 seconds"));
         }
         if lasts > LONGEST_SILENCE {
-            return Err(Refusal::Silence("a silence lasts at most 7 days"));
+            return Err(IncidentRefusal::Silence("a silence lasts at most 7 days"));
         }
         let until = from.saturating_add(lasts).unwrap_or(Timestamp::MAX);
         Ok(Silence { id, matcher, from, until, by: by.to_string(), why: why.to_string(), ends: None })

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 use uuid::Uuid;
 
 /// How long Petrel suggests a fix that has helped.
-const REMEMBERED: SignedDuration = SignedDuration::from_hours(90 * 24);
+const FIX_HISTORY_PERIOD: SignedDuration = SignedDuration::from_hours(90 * 24);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RuleFigures {
@@ -58,7 +58,7 @@ impl Ledger {
                    select incident from
                        (select incident from attempt where cluster = $1 and at > $2 order by at desc limit 200) a)"#,
             incident.group.cluster(),
-            utc(incident.times.began - REMEMBERED),
+            utc(incident.times.began - FIX_HISTORY_PERIOD),
             incident.id.0
         );
         let rows = query.fetch_all(&self.pool).await.map_err(wrong)?;

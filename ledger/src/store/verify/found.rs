@@ -50,20 +50,20 @@ pub struct AuditResult {
     pub head: String,
     /// Number of entries that are not sealed yet.
     pub unsealed_total: u64,
-    /// Ids of the first unsealed entries, at most [`AuditResult::LISTED`].
+    /// Ids of the first unsealed entries, at most [`AuditResult::MAX_LISTED`].
     pub unsealed: Vec<i64>,
     pub faults_total: u64,
-    /// The first faults, at most [`AuditResult::LISTED`].
+    /// The first faults, at most [`AuditResult::MAX_LISTED`].
     pub faults: Vec<Fault>,
 }
 
 impl AuditResult {
     /// Maximum length of the lists `unsealed` and `faults`.
-    pub const LISTED: usize = 1_000;
+    pub const MAX_LISTED: usize = 1_000;
 
     pub(super) fn add(&mut self, fault: Fault) {
         self.faults_total += 1;
-        if self.faults.len() < AuditResult::LISTED {
+        if self.faults.len() < AuditResult::MAX_LISTED {
             self.faults.push(fault);
         }
     }

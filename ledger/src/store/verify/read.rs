@@ -10,7 +10,7 @@ use sqlx::{AssertSqlSafe, ConnectOptions, PgConnection, PgPool, Row, ValueRef};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-const READ: &str = "read the audit log";
+const READ_AUDIT_LOG: &str = "read the audit log";
 
 /// A snapshot of the database that several connections share.
 pub(super) struct SharedSnapshot {
@@ -30,7 +30,7 @@ impl SharedSnapshot {
         let query = sqlx::query!(
             r#"select pg_export_snapshot() as "name!", (select max(last_seq) from seal) as last_seq, unsealed() as "unsealed!""#
         );
-        let row = query.fetch_one(&mut exporting).await.map_err(sql(READ))?;
+        let row = query.fetch_one(&mut exporting).await.map_err(sql(READ_AUDIT_LOG))?;
         let length = row.last_seq.unwrap_or(0).unsigned_abs();
         Ok(SharedSnapshot { options, exporting, name: row.name, length, unsealed: row.unsealed })
     }
@@ -40,7 +40,7 @@ impl SharedSnapshot {
         let mut conn = begin(&self.options).await?;
         // Read in the order of the index. Sorting would write the whole table to disk.
         let join = format!("set transaction snapshot '{}'; set local enable_sort = off", self.name);
-        sqlx::raw_sql(AssertSqlSafe(join)).execute(&mut conn).await.map_err(sql(READ))?;
+        sqlx::raw_sql(AssertSqlSafe(join)).execute(&mut conn).await.map_err(sql(READ_AUDIT_LOG))?;
         Ok(conn)
     }
 
@@ -48,7 +48,7 @@ impl SharedSnapshot {
     pub async fn leaf(&mut self, id: i64) -> Result<Option<Hash>> {
         let query =
             sqlx::query("select id, at, kind, actor, request, body from entry where id = $1").bind(id);
-        let row = query.fetch_optional(&mut self.exporting).await.map_err(sql(READ))?;
+        let row = query.fetch_optional(&mut self.exporting).await.map_err(sql(READ_AUDIT_LOG))?;
         let Some(row) = row else { return Ok(None) };
         let columns: Vec<Option<&[u8]>> = (0..6).map(|at| column(&row, at)).collect();
         let content = HashedRow::from_columns(&columns).ok_or_else(not_a_copy)?;
@@ -62,11 +62,11 @@ fn column(row: &PgRow, at: usize) -> Option<&[u8]> {
 }
 
 async fn begin(options: &PgConnectOptions) -> Result<PgConnection> {
-    let mut conn = options.connect().await.map_err(sql(READ))?;
+    let mut conn = options.connect().await.map_err(sql(READ_AUDIT_LOG))?;
     // Disable the idle timeout, because this connection must keep the snapshot open.
     let begin =
         "begin isolation level repeatable read read only; set local idle_in_transaction_session_timeout = 0";
-    sqlx::raw_sql(begin).execute(&mut conn).await.map_err(sql(READ))?;
+    sqlx::raw_sql(begin).execute(&mut conn).await.map_err(sql(READ_AUDIT_LOG))?;
     Ok(conn)
 }
 
@@ -93,9 +93,9 @@ impl<T: Send + 'static> RowReader<T> {
         tokio::spawn(async move {
             let read = async {
                 let copy = format!("copy ({select}) to stdout (format binary)");
-                let mut messages = conn.copy_out_raw(&copy).await.map_err(sql(READ))?;
+                let mut messages = conn.copy_out_raw(&copy).await.map_err(sql(READ_AUDIT_LOG))?;
                 let (mut reader, mut batch, mut held) = (CopyReader::default(), Vec::new(), 0);
-                while let Some(message) = messages.try_next().await.map_err(sql(READ))? {
+                while let Some(message) = messages.try_next().await.map_err(sql(READ_AUDIT_LOG))? {
                     reader
                         .read(&message, |columns| {
                             let item = parse(columns).ok_or(NotACopy)?;
@@ -173,7 +173,7 @@ impl RowReader<Seal> {
 
 fn not_a_copy() -> LedgerError {
     LedgerError::Corrupt {
-        what: READ,
+        what: READ_AUDIT_LOG,
         why: "the server sent rows that are not in COPY's binary format".into(),
     }
 }

@@ -215,7 +215,7 @@ impl Walk {
     pub fn finish(mut self) -> AuditResult {
         self.pass();
         self.foreign_total += self.waiting.len() as u64;
-        self.foreign.extend(self.waiting.keys().take(AuditResult::LISTED));
+        self.foreign.extend(self.waiting.keys().take(AuditResult::MAX_LISTED));
         for id in std::mem::take(&mut self.foreign) {
             self.fault(Fault::Foreign { id });
             self.foreign_total -= 1;
@@ -236,7 +236,7 @@ impl Walk {
         let Some(leaf) = self.ahead.pop_front() else { return };
         if leaf.unsealed {
             self.found.unsealed_total += 1;
-            if self.found.unsealed.len() < AuditResult::LISTED {
+            if self.found.unsealed.len() < AuditResult::MAX_LISTED {
                 self.found.unsealed.push(leaf.id);
             }
             return;
@@ -247,7 +247,7 @@ impl Walk {
         {
             self.forgotten = self.forgotten.max(id);
             self.foreign_total += 1;
-            if self.foreign.len() < AuditResult::LISTED {
+            if self.foreign.len() < AuditResult::MAX_LISTED {
                 self.foreign.insert(id);
             }
         }

@@ -286,15 +286,16 @@ fn large_reports_are_divided_and_patterns_follow_the_findings() {
     node.look();
     node.look();
     let report = &mut node.reader().report;
-    report.findings = vec![report.findings[0].clone(); FINDINGS + 1];
-    report.patterns = vec![Patterns { source: LogSource::new(), patterns: Vec::new() }; LOGS + 1];
+    report.findings = vec![report.findings[0].clone(); MAX_FINDINGS_PER_REPORT + 1];
+    report.patterns =
+        vec![Patterns { source: LogSource::new(), patterns: Vec::new() }; MAX_LOGS_PER_REPORT + 1];
     assert!(node.reader().store());
     let spool = Spool::open(&node.folder.path().join("state")).unwrap();
     let sizes = spool.waiting().unwrap().into_iter().map(|path| {
         let report: Report = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();
         (report.findings.len(), report.patterns.len())
     });
-    assert_eq!(sizes.collect::<Vec<_>>(), [(FINDINGS, 0), (1, LOGS), (0, 1)]);
+    assert_eq!(sizes.collect::<Vec<_>>(), [(MAX_FINDINGS_PER_REPORT, 0), (1, MAX_LOGS_PER_REPORT), (0, 1)]);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use std::collections::BTreeSet;
 
 /// Maximum number of objects per problem on the page. The file lists all objects.
-const MOST: usize = 100;
+const MAX_OBJECTS_PER_PROBLEM: usize = 100;
 
 pub struct FindingsReport<'a> {
     pub cluster: &'a str,
@@ -65,7 +65,7 @@ impl FindingsReport<'_> {
             } }
             @if !solved.is_empty() { section aria-label="Solved" {
                 h2 { "Solved" }
-                ul.list { @for group in &solved { @for one in group.objects.iter().take(MOST) {
+                ul.list { @for group in &solved { @for one in group.objects.iter().take(MAX_OBJECTS_PER_PROBLEM) {
                     li { span { (visible::line(&group.advice.title)) ": " (visible::line(&one.place())) } }
                 } } }
             } }
@@ -88,7 +88,7 @@ impl FindingsReport<'_> {
             3 => "waiting",
             _ => "neutral",
         };
-        let shown = if self.has_links { MOST } else { usize::MAX };
+        let shown = if self.has_links { MAX_OBJECTS_PER_PROBLEM } else { usize::MAX };
         html! {
             section aria-label=(visible::line(&advice.title)) {
                 h2 { (visible::line(&advice.title)) " " span class={ "pill tone-" (tone) } { "severity " (advice.severity) } }

@@ -36,7 +36,7 @@ fn adding(count: usize) -> String {
     format!("add {count}")
 }
 /// Maximum number of passkeys per person.
-const MOST: usize = 10;
+const MAX_PASSKEYS: usize = 10;
 
 /// The response of a registered passkey.
 #[derive(Deserialize)]
@@ -131,8 +131,8 @@ pub(super) async fn add(
     if add.new_id.len() > 1_400 {
         return Err(ErrorPage::Bad("The id of this passkey is too long. Use another device.".into()));
     }
-    if count >= MOST {
-        return Err(ErrorPage::Bad(format!("A person can have at most {MOST} passkeys.")));
+    if count >= MAX_PASSKEYS {
+        return Err(ErrorPage::Bad(format!("A person can have at most {MAX_PASSKEYS} passkeys.")));
     }
     let about = adding(app.ledger.passkeys(&person).await?.len());
     if count > 0 {

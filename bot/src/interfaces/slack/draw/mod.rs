@@ -15,7 +15,7 @@ pub use form::form;
 use super::interaction::ACTION;
 use crate::{
     cards::{Button, Card, Piece, Table, draw, pieces, quoted, visible},
-    interfaces::button::ButtonAction,
+    interfaces::button::ButtonPayload,
 };
 use code::VisiblePart;
 use parts::{mark, plain, plain_text};
@@ -304,7 +304,7 @@ fn button(
         return Some(SlackBlockButtonElement::new(label).with_url(address(path).parse().ok()?));
     }
     // Leave out a button that has no effect, or whose action is too long.
-    let carried = ButtonAction::encoded(card, button, limit::VALUE)?;
+    let carried = ButtonPayload::encoded(card, button, limit::VALUE)?;
     let action: String = format!("{ACTION}{}", button.id).chars().take(limit::ACTION_ID).collect();
     // An ellipsis tells people that the button opens a form.
     let more = if button.wants_reason || button.wants_typed.is_some() { "…" } else { "" };
@@ -365,9 +365,9 @@ fn prose(text: &str) -> SlackBlock {
 /// separate elements.
 fn small_print(text: &str) -> Vec<SlackContextBlockElement> {
     /// Slack allows ten elements in a context block. One of them is the link to the console.
-    const MOST: usize = 9;
+    const MAX_CONTEXT_ELEMENTS: usize = 9;
     let pieces = pieces(text);
-    if pieces.len() > MOST {
+    if pieces.len() > MAX_CONTEXT_ELEMENTS {
         return vec![plain(quoted(text)).into()];
     }
     let elements = pieces.into_iter().filter_map(|piece| match piece {

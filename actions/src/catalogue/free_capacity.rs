@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Maximum number of nodes or pods in one list. Larger clusters are not counted.
-const MOST: u32 = 20_000;
+const MAX_OBJECTS: u32 = 20_000;
 /// Time limit for reading. A plan may take ten seconds in all.
 const PATIENCE: Duration = Duration::from_secs(4);
 /// Number of nodes whose pods are read at the same time.
@@ -33,7 +33,7 @@ impl FreeCapacity {
             return FreeCapacity::Unknown(why.into());
         }
         match tokio::time::timeout(PATIENCE, read(cluster, pod_spec, wanted)).await {
-            Ok(Ok(room)) => room,
+            Ok(Ok(capacity)) => capacity,
             Ok(Err(ClusterError::Forbidden { message })) => {
                 FreeCapacity::Unknown(format!("could not read nodes and pods: {message}"))
             }
@@ -49,10 +49,10 @@ impl FreeCapacity {
 }
 
 async fn read(cluster: &Cluster, pod_spec: &Value, wanted: u32) -> Result<FreeCapacity, ClusterError> {
-    let nodes = cluster.list("v1", "Node", None, None, None, MOST).await?;
+    let nodes = cluster.list("v1", "Node", None, None, None, MAX_OBJECTS).await?;
     let pods = |fields: String| async move {
         let fields = format!("{fields},status.phase!=Succeeded,status.phase!=Failed");
-        cluster.list("v1", "Pod", None, None, Some(&fields), MOST).await
+        cluster.list("v1", "Pod", None, None, Some(&fields), MAX_OBJECTS).await
     };
     count_until(pod_spec, wanted, nodes, pods).await
 }
@@ -82,8 +82,8 @@ where
         return Ok(FreeCapacity::For(free));
     }
     let running = pods("spec.nodeName!=".into()).await?;
-    if running.len() >= MOST as usize {
-        return Ok(FreeCapacity::Unknown(format!("there are more than {MOST} pods")));
+    if running.len() >= MAX_OBJECTS as usize {
+        return Ok(FreeCapacity::Unknown(format!("there are more than {MAX_OBJECTS} pods")));
     }
     Ok(FreeCapacity::For(free.saturating_add(count(pod_spec, rest, &running))))
 }
@@ -199,11 +199,12 @@ mod tests {
                 std::future::ready(Ok(vec![pod]))
             };
             let spec = spec("1", json!({}));
-            let room = futures::executor::block_on(count_until(&spec, wanted, nodes.clone(), pods)).unwrap();
-            (room, asked.into_inner())
+            let capacity =
+                futures::executor::block_on(count_until(&spec, wanted, nodes.clone(), pods)).unwrap();
+            (capacity, asked.into_inner())
         };
-        let (room, asked) = read(2, "1");
-        assert_eq!((room, asked.len()), (FreeCapacity::For(24), 8), "three on each of eight nodes");
+        let (capacity, asked) = read(2, "1");
+        assert_eq!((capacity, asked.len()), (FreeCapacity::For(24), 8), "three on each of eight nodes");
         let (_, asked) = read(2, "4");
         assert_eq!((asked.len(), asked.last().map(String::as_str)), (33, Some("spec.nodeName!=")));
     }

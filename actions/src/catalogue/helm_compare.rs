@@ -1,0 +1,143 @@
+//! Compares two revisions of a Helm release with each other, and with the cluster.
+
+use super::helm_impact::{
+    HelmCommand, Hooked, Objects, changes, check_hooks, check_kinds, differences, hidden_copies, hooked,
+    hooks, impact, is_shown,
+};
+use super::prelude::*;
+use crate::helm::{self, Release};
+use crate::objects::Secrets;
+use crate::policy::Scope;
+use std::collections::BTreeSet;
+
+/// Seconds until a release without workloads must be complete.
+const PATIENCE_S: u32 = 300;
+
+/// The two revisions. A release that does not exist is empty.
+pub struct Transition<'a> {
+    pub asked: HelmCommand,
+    pub old: &'a Release,
+    pub new: &'a Release,
+    /// How many objects `helm` tried to read from the cluster. `None` if this does not matter.
+    pub reads: Option<usize>,
+    pub is_server_side: bool,
+}
+
+/// What approvers see, and what `helm` may do.
+pub struct Comparison {
+    pub diff: String,
+    pub blast: Blast,
+    pub verify: Verify,
+    /// The release, and all objects that `helm` may change.
+    pub objects: Vec<ObjectRef>,
+    pub deletes: Vec<ObjectRef>,
+    pub undo_deletes: Vec<ObjectRef>,
+}
+
+pub async fn compare(
+    context: &PlanContext<'_>,
+    release: &ObjectRef,
+    transition: Transition<'_>,
+) -> Result<Comparison> {
+    let Transition { asked, old, new, is_server_side, .. } = transition;
+    let namespace = release.namespace.as_deref().unwrap_or_default();
+    let (old_objects, new_objects) = manifests(context, namespace, &transition).await?;
+    let mut hooked = hooked(context, namespace, old, new).await?;
+    let is_old = |one: &&Hooked<'_>| old.hooks.contains(one.hook);
+    let old_hooked: BTreeSet<ObjectRef> =
+        hooked.iter().filter(is_old).map(|one| one.object.clone()).collect();
+    let all = old_objects.keys().chain(new_objects.keys()).chain(hooked.iter().map(|one| &one.object));
+    let objects: Vec<ObjectRef> =
+        [release].into_iter().chain(all.collect::<BTreeSet<_>>()).cloned().collect();
+    for object in &objects {
+        let scope = Scope::of_object(&object.kind, object.namespace.as_deref(), &object.name);
+        (context.may_read)(&scope).map_err(PlanError::Invalid)?;
+    }
+
+    let copies = Secrets::of([&old.config, &new.config]);
+    let changes = changes(context, asked, &old_objects, &new_objects, is_server_side).await;
+    let changes = changes.map_err(|error| without_copies(error, &copies))?;
+    let mut diff = differences(namespace, &changes, &old.config, &new.config, &copies);
+    if diff.is_empty() && old.hooks == new.hooks && asked == HelmCommand::Upgrade {
+        return Err(PlanError::Nothing(format!(
+            "release {} already has this chart and these values",
+            release.name
+        )));
+    }
+    hooked.retain(|one| is_shown(asked, one.hook, old, new));
+    check_kinds(context, &old_objects, &new_objects, &hooked).await?;
+    check_hooks(context, &changes, &old_hooked, &mut hooked).await?;
+    diff.push_str(&hooks(namespace, &hooked, &copies));
+
+    let mut blast = Blast::default();
+    let mut verify = Verify { conditions: Vec::new(), within_s: PATIENCE_S };
+    impact(context, &changes, &hooked, &mut blast, &mut verify).await?;
+    blast.notes.extend(hidden_copies(namespace, &changes, &hooked, &copies));
+    let mut labels = old_objects.values().map(|object| &object["metadata"]["labels"]);
+    if let Some(owner) = labels.find_map(|labels| labels["helm.toolkit.fluxcd.io/name"].as_str()) {
+        blast.notes.push(format!("Flux will revert this; change HelmRelease {owner} instead"));
+        blast.in_manifests = true;
+    }
+
+    let of_hooks = || hooked.iter().map(|one| &one.object);
+    let removed = changes.iter().filter(|change| change.after.is_null()).map(|change| &change.object);
+    // An undo must not delete objects that the release has only adopted.
+    let added = changes.iter().filter(|change| change.before.is_none()).map(|change| &change.object);
+    let deletes = removed.chain(of_hooks()).cloned().collect();
+    let undo_deletes = added.chain(of_hooks()).cloned().collect();
+    Ok(Comparison { diff, blast, verify, objects, deletes, undo_deletes })
+}
+
+/// Hides secret values in the error of a dry run, in which the API server can quote a manifest.
+fn without_copies(error: PlanError, copies: &Secrets) -> PlanError {
+    let hidden = copies.hide(&error.to_string());
+    if hidden == error.to_string() { error } else { PlanError::Invalid(hidden) }
+}
+
+/// Returns the objects in the old and in the new manifests, without hooks.
+async fn manifests(
+    context: &PlanContext<'_>,
+    namespace: &str,
+    transition: &Transition<'_>,
+) -> Result<(Objects, Objects)> {
+    let Transition { asked, old, new, reads, .. } = *transition;
+    let old_manifest = match asked {
+        HelmCommand::Uninstall => helm::removed_by_uninstall(&old.manifest),
+        HelmCommand::Install | HelmCommand::Upgrade | HelmCommand::Rollback => old.manifest.clone(),
+    };
+    let old_objects: Objects =
+        helm::objects(context.cluster, namespace, &old_manifest).await?.into_iter().collect();
+    let mut new_objects = helm::objects(context.cluster, namespace, &new.manifest).await?;
+    // `helm` itself reads each added object once. Further reads come from the chart.
+    let added = new_objects.iter().filter(|(object, _)| !old_objects.contains_key(object)).count();
+    if reads.is_some_and(|reads| reads > added) {
+        let why = "the chart reads objects of the cluster with `lookup`; only `lookup = true` in its [[chart]] allows that";
+        return Err(PlanError::Invalid(why.into()));
+    }
+    new_objects.extend(helm::objects(context.cluster, namespace, &new.definitions).await?);
+    Ok((old_objects, unique(new_objects)?))
+}
+
+/// Fails if the release contains an object twice, because Helm would apply both.
+fn unique(objects: Vec<(ObjectRef, Value)>) -> Result<Objects> {
+    let mut all = Objects::new();
+    for (object, document) in objects {
+        let why = format!("the release has two different objects {} {}", object.kind, object.name);
+        if all.insert(object, document.clone()).is_some_and(|other| other != document) {
+            return Err(PlanError::Invalid(why));
+        }
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_of_dry_runs_contain_no_secret_values_and_no_parts_of_them() {
+        let copies = Secrets::of([&json!({"password": "k@hunter2\"x"})]);
+        let error = PlanError::Invalid(r#"cannot use "login: (hidden)@hunter2\"x""#.into());
+        assert!(!without_copies(error, &copies).to_string().contains("hunter2"));
+    }
+}
