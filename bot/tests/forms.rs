@@ -46,6 +46,22 @@ async fn a_dry_run_shows_its_plan_above_the_filled_form() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dry_run_from_a_form_posts_nothing_in_the_room() {
+    let (env, ann) = open("forms_private", "").await;
+    let csrf = ann.csrf().await;
+    let own = [("csrf", csrf.as_str()), ("form_key", "k0123456789"), ("form_room", "ops")];
+    let given =
+        [("target", "deploy/checkout"), ("namespace", "shop"), ("cluster", "prod-eu"), ("dry_run", "on")];
+    let page = ann.post("/commands/restart", &[&own[..], &given].concat(), "text/html").await.text;
+    assert!(page.contains("Click “Send” to request"), "{page}");
+    let room = ann.get("/rooms/ops").await;
+    assert!(room.status.is_success() && !room.text.contains("--dry-run"), "{}", room.text);
+    let filter = ledger::RequestFilter { limit: 10, ..ledger::RequestFilter::default() };
+    let requests = env.app.ledger.requests(&filter).await.unwrap();
+    assert!(requests.len() == 1 && requests[0].ask.place.is_none(), "no room gets the card");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_an_inventory_offers_runbooks_for_machines() {
     let (env, ann) = open("forms_inventory", "").await;
     for (name, key, is_inventory) in [("settings", "LEVEL", false), ("machines", "hosts.yaml", true)] {

@@ -199,10 +199,22 @@ async fn a_forged_step_ends_its_run() {
     let fence = ledger.claim_runs("w", LONG, 1, at(1)).await.unwrap().remove(0).fence;
     ledger.intend_step(&fence, Phase::Act, 0, &json!({}), at(2)).await.unwrap();
     ledger.release_run(&fence).await.unwrap();
+    assert!(refused(&pool, "update step set index = 9").await.contains("permission denied"));
     write(&pool, r#"update step set state = 'done', outcome = '{"answer": "chosen"}', ended_at = now()"#)
         .await;
     assert!(ledger.claim_runs("w", LONG, 1, at(3)).await.unwrap().is_empty());
     assert_eq!(ledger.view(request.id).await.unwrap().unwrap().request.state, RequestState::Unknown);
+}
+
+#[tokio::test]
+async fn a_forged_verification_does_not_count() {
+    let (ledger, pool) = fresh_with_sql("hostileverified").await;
+    submitted(&ledger, "web", allow()).await;
+    let fence = ledger.claim_runs("w", LONG, 1, at(1)).await.unwrap().remove(0).fence;
+    ledger.begin_verify(&fence, at(60), at(2)).await.unwrap();
+    ledger.release_run(&fence).await.unwrap();
+    write(&pool, "update run set verified = true").await;
+    assert!(!ledger.claim_runs("w", LONG, 1, at(3)).await.unwrap()[0].run.verified);
 }
 
 #[tokio::test]

@@ -134,7 +134,8 @@ pub fn check_places(release: &Release) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the documents that `helm uninstall` deletes, from manifests that [`manifests`] has written.
+/// Returns the documents that `helm uninstall` deletes, from manifests that [`manifests`] has
+/// written.
 /// `helm` reads only the annotation of a whole document, not those of the items in a list.
 pub fn removed_by_uninstall(manifests: &str) -> String {
     let is_removed =

@@ -8,6 +8,7 @@ use crate::secret::{HIDDEN, may_run};
 use regex::{Captures, Regex};
 use serde_json::{Map, Value, json};
 use similar::{Algorithm, TextDiff, capture_diff_slices};
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 /// Shown in a diff instead of the new value of a secret.
@@ -111,7 +112,12 @@ fn marked(object: &Value, copies: &Secrets, mark: &str, secrets: &mut Vec<String
         secrets.push(secret.to_string());
         format!("{mark}{})", secrets.len() - 1)
     };
-    // Hide copies of secrets last. Otherwise a requester could choose `password` as a secret,
+    free_texts(&mut object, &mut |text| {
+        if copies.are_cut_in(text) {
+            *text = numbered(text);
+        }
+    });
+    // Hide other copies of secrets last. Otherwise a requester could choose `password` as a secret,
     // which would hide that field name and so reveal the field's value.
     mask(&mut object, &mut numbered);
     free_texts(&mut object, &mut |text| {
@@ -136,11 +142,11 @@ fn keep_hidden(before: &Value, old: &Value, after: &Value, new: &mut Value) {
             }
         }
         (Value::Array(before), Value::Array(after), Value::Array(new)) => {
-            for (at, (after, new)) in after.iter().zip(new).enumerate() {
-                let all = before.iter().zip(old.as_array().into_iter().flatten()).enumerate();
-                let partners = all.filter(|(was_at, (_, old))| *was_at == at || may_be_same_item(old, after));
-                for (_, (before, old)) in partners {
-                    keep_hidden(before, old, after, new);
+            for (at, (before, old)) in before.iter().zip(old.as_array().into_iter().flatten()).enumerate() {
+                for partner in partners(old, after).chain([at]).collect::<BTreeSet<_>>() {
+                    if let Some((after, new)) = after.get(partner).zip(new.get_mut(partner)) {
+                        keep_hidden(before, old, after, new);
+                    }
                 }
             }
         }
@@ -148,11 +154,14 @@ fn keep_hidden(before: &Value, old: &Value, after: &Value, new: &mut Value) {
     }
 }
 
-/// Returns true if two items of a list share a visible value, which may be the key of the list.
-fn may_be_same_item(old: &Value, new: &Value) -> bool {
-    let mut fields = old.as_object().into_iter().flatten();
-    fields.any(|(name, value)| {
-        name != "image" && (value.is_string() || value.is_number()) && new[name] == *value
+/// Returns the positions to which an item of a list may have moved. Each of its visible values may
+/// be the key of the list, unless several items have it. So a dry run can test only a few guesses.
+fn partners<'a>(old: &'a Value, items: &'a [Value]) -> impl Iterator<Item = usize> + 'a {
+    let keys =
+        old.as_object().into_iter().flatten().filter(|(_, value)| value.is_string() || value.is_number());
+    keys.filter_map(|(name, value)| {
+        let mut same = (0..items.len()).filter(|at| items[*at][name] == *value);
+        same.next().filter(|_| same.next().is_none())
     })
 }
 
@@ -260,6 +269,22 @@ mod tests {
         let diff =
             diff(&json!({"list": [item("API_TOKEN")]}), &json!({"list": [{"id": "z"}, item("x")]}), true);
         assert!(!diff.contains("hunter"), "{diff}");
+    }
+
+    #[test]
+    fn many_containers_cannot_test_many_guesses() {
+        let container = |name: &str, variable: &str, value: &str| json!({"name": name, "imagePullPolicy": "Always", "env": [{"name": variable, "value": value}]});
+        let live = container("app", "DB_PASSWORD", "hunter2");
+        let guesses = [live.clone(), container("a", "X", "hunter1"), container("b", "X", "hunter2")];
+        let diff = diff(&json!({"containers": [live]}), &json!({"containers": guesses}), true);
+        assert!(diff.contains("hunter1") && diff.contains("hunter2"), "both guesses look the same: {diff}");
+    }
+
+    #[test]
+    fn the_mask_for_urls_does_not_uncover_the_rest_of_a_copy() {
+        let copies = Secrets::of([&json!({"password": "k@Zq8!aB3"})]);
+        let diff = diff_with_copies(None, &json!({"data": {"users": "http://a:k@Zq8!aB3"}}), &copies);
+        assert!(!diff.contains("Zq8"), "{diff}");
     }
 
     #[test]

@@ -18,7 +18,8 @@ pub fn mask_object(value: &mut Value) {
     mask(value, &mut |_| HIDDEN.into());
 }
 
-/// Adds unchanged fields of `object` to a patch for it, if they mark a value of the patch as secret.
+/// Adds unchanged fields of `object` to a patch for it, if they mark a value of the patch as
+/// secret.
 /// An example is the `name` next to a `value`. People see patches, but not the object.
 pub fn keep_secret_names(patch: &mut Map<String, Value>, object: &Map<String, Value>) {
     let changed: Vec<String> = patch.keys().cloned().collect();

@@ -39,9 +39,26 @@ impl Secrets {
         replace(text, &self.patterns, hidden)
     }
 
+    /// Returns true if the usual masks hide only a part of a copy in this text. The mask for URLs,
+    /// for example, ends at an `@` in the password.
+    pub(super) fn are_cut_in(&self, text: &str) -> bool {
+        let count = |text: &str| self.patterns.iter().map(|one| one.find_iter(text).count()).sum::<usize>();
+        let all = count(text);
+        if all == 0 {
+            return false;
+        }
+        let (mut shown, mut hidden) = (Value::from(text), 0);
+        mask(&mut shown, &mut |secret| {
+            hidden += count(secret);
+            " ".into()
+        });
+        hidden + count(shown.as_str().unwrap_or_default()) < all
+    }
+
     /// Returns true if an object has a copy of a secret that no name or format marks as secret.
     pub fn are_copied_into(&self, object: &Value) -> bool {
         let (mut object, mut found) = (object.clone(), false);
+        free_texts(&mut object, &mut |text| found |= self.are_cut_in(text));
         mask(&mut object, &mut |_| String::new());
         free_texts(&mut object, &mut |text| found |= self.patterns.iter().any(|one| one.is_match(text)));
         found
@@ -50,9 +67,11 @@ impl Secrets {
     /// Returns the copies of secrets that a diff of this object would show, for example in names.
     pub fn visible_in(&self, object: &Value) -> BTreeSet<String> {
         let mut object = object.clone();
-        mask(&mut object, &mut |_| String::new());
         free_texts(&mut object, &mut String::clear);
-        let (mut found, mut rest) = (BTreeSet::new(), vec![&object]);
+        let mut cut = BTreeSet::new();
+        texts_below(&mut object, true, &mut |text| cut.extend(self.are_cut_in(text).then(|| text.clone())));
+        mask(&mut object, &mut |_| String::new());
+        let (mut found, mut rest) = (cut, vec![&object]);
         while let Some(value) = rest.pop() {
             let texts = match value {
                 Value::Object(fields) => {
@@ -80,8 +99,8 @@ fn pattern(values: &Value) -> Option<Regex> {
     let mut texts = Vec::new();
     mask(&mut values.clone(), &mut |secret| {
         texts.extend(secret.lines().map(|line| line.trim().to_string()));
-        // Other masks and escapes can cut a secret at its special characters.
-        texts.extend(secret.split(|c: char| !c.is_alphanumeric() && !"-_.+=".contains(c)).map(String::from));
+        // Errors quote a text with escapes.
+        texts.push(Value::from(secret).to_string().trim_matches('"').into());
         texts.push(BASE64_STANDARD.encode(secret));
         HIDDEN.into()
     });

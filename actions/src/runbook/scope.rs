@@ -120,7 +120,8 @@ impl<'a> VariableScope<'a> {
         Ok(marked(folded, resolved.fold(&|name| self.shown(name)).ok().as_ref()))
     }
 
-    /// Replaces variables like [`VariableScope::fold`], but hides secrets, because people see the result.
+    /// Replaces variables like [`VariableScope::fold`], but hides secrets, because people see the
+    /// result.
     pub async fn fold_to_show(&mut self, formula: &Formula) -> Result<Formula> {
         let resolved = self.resolve(formula).await?;
         resolved.fold(&|name| self.shown(name)).map_err(PlanError::Invalid)

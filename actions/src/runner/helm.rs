@@ -192,9 +192,13 @@ async fn plurals(cluster: &Cluster, objects: &[ObjectRef]) -> Plurals {
     let mut plurals = Plurals::new();
     // The first object is the release itself.
     for ObjectRef { api_version, kind, .. } in objects.iter().skip(1) {
-        if let Ok(served) = cluster.served(api_version, kind).await {
-            plurals.insert((api_version.clone(), kind.clone()), served.plural);
-        }
+        let plural = match cluster.served(api_version, kind).await {
+            Ok(served) => served.plural,
+            Err(ClusterError::NotFound { .. }) => continue,
+            // No path matches, so `helm` cannot change objects of this kind.
+            Err(_) => String::new(),
+        };
+        plurals.insert((api_version.clone(), kind.clone()), plural);
     }
     plurals
 }

@@ -90,6 +90,9 @@ impl Attempt<'_> {
     /// Checks expiry, freezes and caps for a plan without steps, whose result is its only effect.
     pub async fn before_result(&self) -> Result<()> {
         let now = Timestamp::now();
+        if let Some(by) = self.hold.cancelled() {
+            return Err(Exit::Ended(Ended::Cancelled(messages::cancelled_before(&by))));
+        }
         if now >= self.claim.start_by {
             return Err(Exit::Ended(Ended::Failed(messages::nothing_done(
                 messages::EXPIRED,

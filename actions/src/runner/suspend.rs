@@ -85,7 +85,7 @@ impl Attempt<'_> {
         let wait = RunWait::new("the next sync shows whether the change stays", now, until);
         // If somebody cancels this wait, the run has still succeeded.
         // Petrel only misses a later revert.
-        self.pause(RunWait { progress, frees_target: true, ..wait }).await?;
+        self.pause(RunWait { progress, frees_target: true, is_verified: true, ..wait }).await?;
         done
     }
 

@@ -50,7 +50,8 @@ impl Attempt<'_> {
         // If a cancellation caused this undo, it must not also stop the verification of the undo.
         let may_cancel = self.hold.cancelled().is_none();
         // At the planned end of a temporary change, having nothing to undo is also a success.
-        let on_time = because == messages::TIME_IS_OVER;
+        // The stored reason is not signed, so check the records too (G10).
+        let on_time = because == messages::TIME_IS_OVER && self.is_temporary() && self.has_acted();
         if !on_time {
             refused.extend(Box::pin(self.clean_up()).await?);
         }

@@ -36,6 +36,16 @@ async fn rollback_restores_the_previous_revision() {
 }
 
 #[tokio::test]
+async fn a_rollback_of_a_stuck_rollout_does_not_count_the_pods_that_stay() {
+    let environment = Environment::shop().await;
+    environment.release("Deployment", "checkout", "registry.example/checkout:nope").await;
+    let plan = environment.plan("rollback deploy/checkout").await.unwrap();
+    assert_eq!((plan.blast.pods, plan.blast.of, plan.risk), (1, 4, ledger::Risk::High));
+    let notes = plan.blast.notes;
+    assert!(notes.iter().any(|note| note.starts_with("3 healthy pods stay")), "{notes:?}");
+}
+
+#[tokio::test]
 async fn a_rollback_to_a_revision_that_was_rolled_back_needs_a_person_or_its_number() {
     let environment = Environment::shop().await;
     let release = async |version: &str| {

@@ -230,6 +230,8 @@ fn before_planning_only_requests_are_refused_that_no_plan_could_save() {
         case.ask.target.namespace = Some("kube-system".to_string());
         case
     };
+    let mut dry_run = Case::new("console:eve", "scale");
+    dry_run.ask.dry_run = true;
     let noon = "2026-11-18T12:30:00Z";
     let busy = Activity { person_last_hour: 5, ..Activity::default() };
     for (case, expected) in [
@@ -238,6 +240,7 @@ fn before_planning_only_requests_are_refused_that_no_plan_could_save() {
         (Case::new("console:ann", "scale"), Some("default")),
         (Case::new("console:eve", "scale"), Some("default")),
         (Case::new("console:eve", "scale").why("sale"), None),
+        (dry_run, None),
         (system(Case::new("console:eve", "scale").why("sale")), None),
         (Case::new("console:ann", "restart").at(noon), Some("freeze noon")),
         (Case::new("console:eve", "scale").why("sale").at(noon), None),

@@ -97,14 +97,14 @@ async fn pods_that_can_take_over_their_node_are_a_high_risk() {
     assert_eq!(request.plan.risk, Risk::High);
     assert_eq!(request.plan.blast.notes, ["Deployment web can take over its node: hostPID"]);
 
-    let pod = |image: &str| {
-        let spec = json!({"hostPID": true, "containers": [{"name": "app", "image": image}]});
-        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "agent", "namespace": NAMESPACE}, "spec": spec})
+    let job = |image: &str| {
+        let pod = json!({"hostPID": true, "restartPolicy": "Never", "containers": [{"name": "app", "image": image}]});
+        let spec = json!({"schedule": "0 3 * * *", "jobTemplate": {"spec": {"template": {"spec": pod}}}});
+        json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "agent", "namespace": NAMESPACE}, "spec": spec})
     };
-    env.practice.apply(pod("shop/agent:1"));
-    let Submitted::Request { request, .. } = apply(&env, &[pod("evil/agent:1")]).await else {
-        panic!("no request")
-    };
+    env.practice.apply(job("shop/agent:1"));
+    let submitted = apply(&env, &[job("evil/agent:1")]).await;
+    let Submitted::Request { request, .. } = submitted else { panic!("{submitted:?}") };
     assert_eq!(request.plan.risk, Risk::High, "a new image for a pod that already has access");
 }
 

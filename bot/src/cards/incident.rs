@@ -12,7 +12,7 @@ use crate::{
 use actions::{objects::WORKLOADS, policy::Access};
 use jiff::Timestamp;
 use ledger::{
-    Helped, IncidentId, LedgerError, Target,
+    Helped, IncidentId, LedgerError, RequestFilter, Target,
     incident::{Handling, Incident},
 };
 
@@ -32,10 +32,14 @@ pub async fn incident(
         None => None,
     };
     let (before, since) = timeline::around(&app.ledger, &incident).await?;
+    let has_release = before.iter().any(|moment| moment.is_release);
     let mut helped = Vec::new();
     for fix in app.ledger.helped_before(&incident).await? {
         let target = app.ledger.view(fix.last.0).await?.map(|view| view.request.plan.target);
-        helped.push((fix, target));
+        let other = other_object(&incident, target.as_ref());
+        if can_apply(&fix, other, has_release) && !only_in_drill(app, &fix, target.as_ref()).await? {
+            helped.push((fix, target));
+        }
     }
     let labels = app.labels(incident.group.cluster().unwrap_or_default());
     let mut card = match details {
@@ -48,7 +52,9 @@ pub async fn incident(
     if !details {
         let [before, since] = [&before, &since].map(|all| all.iter().any(|moment| moment.is_release));
         card.buttons.splice(0..0, next_steps(app, &incident, &handling, before && !since));
-        card.buttons.extend(helped.first().filter(|_| incident.end.is_none()).map(|(fix, _)| last_fix(fix)));
+        let first = helped.first().filter(|_| incident.end.is_none());
+        card.buttons
+            .extend(first.map(|(fix, target)| last_fix(fix, other_object(&incident, target.as_ref()))));
     }
     Ok(Some(match request.filter(|view| !details && !view.request.state.is_final()) {
         Some(view) => below(card, request::with_picture(app, &view, now).await),
@@ -98,10 +104,43 @@ fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: 
     buttons
 }
 
+/// Returns the target of an earlier fix, unless it is the object of this incident.
+fn other_object<'a>(incident: &Incident, target: Option<&'a Target>) -> Option<&'a Target> {
+    let own = TimelineSubject::of_incident(&incident.group).and_then(|subject| subject.object);
+    target.filter(|target| own != Some((target.kind.clone(), target.name.clone())))
+}
+
+/// Returns false for the rollback of another workload, unless a release preceded this incident.
+fn can_apply(fix: &Helped, other: Option<&Target>, has_release: bool) -> bool {
+    fix.action != "rollback" || other.is_none() || has_release
+}
+
+/// Returns true if the fix helped only once, and a drill ran on its target at that time.
+async fn only_in_drill(app: &App, fix: &Helped, target: Option<&Target>) -> Result<bool, LedgerError> {
+    let Some(target) = target.filter(|_| fix.helped == 1) else { return Ok(false) };
+    let filter = RequestFilter {
+        targets: vec![target.key()],
+        action: Some("drill".into()),
+        before: Some(fix.last.1),
+        limit: 3,
+        ..RequestFilter::default()
+    };
+    for drill in app.ledger.requests(&filter).await? {
+        if app.ledger.drill(drill.id).await?.is_some_and(|report| report.ended_at >= fix.last.1) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// The button that opens the last request that helped in a similar incident.
-fn last_fix(helped: &Helped) -> Button {
+fn last_fix(helped: &Helped, other: Option<&Target>) -> Button {
+    let label = match other {
+        Some(other) => format!("Show {} of {}", helped.action, other.name),
+        None => format!("Show last {}", helped.action),
+    };
     let link = Some(format!("/requests/{}", helped.last.0));
-    Button { link, ..Button::new("last-fix", &format!("Show last {}", helped.action), "plain") }
+    Button { link, ..Button::new("last-fix", &label, "plain") }
 }
 
 /// Puts the incident below the request that may heal it. After the request has ended, returns only
@@ -133,11 +172,9 @@ fn with_past(
         let text = if moment.tone == "working" { running } else { &moment.text };
         format!("{} {when}: {}{by}", draw::length(distance.abs()), only_new_tag(text))
     };
-    let own = TimelineSubject::of_incident(&incident.group).and_then(|subject| subject.object);
     let fix = |(Helped { action, helped, tried, last }, target): &(Helped, Option<Target>)| {
-        let object = target.as_ref().map(|target| (target.kind.clone(), target.name.clone()));
-        let other = object.filter(|object| Some(object) != own.as_ref());
-        let other = other.map(|(kind, name)| format!(" for {kind} {name}")).unwrap_or_default();
+        let other = other_object(incident, target.as_ref());
+        let other = other.map(|Target { kind, name, .. }| format!(" for {kind} {name}")).unwrap_or_default();
         format!("{action} ({helped} of {tried} times, last{other} at {})", draw::time(last.1))
     };
     let [before, since] = changes.map(|moments| moments.iter().map(line).collect::<Vec<_>>().join("\n"));
@@ -177,6 +214,19 @@ mod tests {
     }
 
     #[test]
+    fn a_rollback_of_another_workload_needs_a_release_here_and_names_that_workload() {
+        let last = (RequestId::new(), Timestamp::UNIX_EPOCH);
+        let fix = |action: &str| Helped { action: action.into(), helped: 1, tried: 1, last };
+        let cart = Target::new("prod", Some("shop"), "Deployment", "cart");
+        assert!(!can_apply(&fix("rollback"), Some(&cart), false));
+        assert!(can_apply(&fix("rollback"), Some(&cart), true));
+        assert!(can_apply(&fix("rollback"), None, false));
+        assert!(can_apply(&fix("restart"), Some(&cart), false));
+        assert_eq!(last_fix(&fix("rollback"), Some(&cart)).label, "Show rollback of cart");
+        assert_eq!(last_fix(&fix("rollback"), None).label, "Show last rollback");
+    }
+
+    #[test]
     fn a_card_begins_with_the_past_and_names_what_its_readers_need_to_see_it() {
         let began = Timestamp::from_second(1_800_000_000).unwrap();
         let incident: Incident = serde_json::from_value(json!({
@@ -194,7 +244,7 @@ mod tests {
         let moment = Moment { by: Some("ann".into()), ..moment };
         let last = (RequestId::new(), began - SignedDuration::from_hours(24));
         let helped = Helped { action: "restart".into(), helped: 3, tried: 4, last };
-        assert_eq!(last_fix(&helped).link, Some(format!("/requests/{}", last.0)));
+        assert_eq!(last_fix(&helped, None).link, Some(format!("/requests/{}", last.0)));
         let fields = vec![("Severity".to_string(), "4 of 5".to_string())];
         let card =
             Card { fields, guard: Guard::incident(&incident.group), ..Card::titled(Tone::Bad, "Sick") };

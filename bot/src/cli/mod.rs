@@ -148,8 +148,8 @@ fn start(command: Command) -> Result<ExitCode> {
 /// Starts logging to stderr. `filter` applies if `RUST_LOG` is not set.
 fn log(filter: &str, traces: Option<&Traces>) {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(filter));
-    // Turn off kube's errors for failed calls and watches. Petrel logs these errors itself, with the
-    // cluster's name.
+    // Turn off kube's errors for failed calls and watches. Petrel logs these errors itself, with
+    // the cluster's name.
     let quiet = ["kube_client::client::builder=off", "kube_runtime::watcher=off"];
     let filter =
         quiet.into_iter().filter_map(|text| text.parse().ok()).fold(filter, EnvFilter::add_directive);

@@ -59,6 +59,28 @@ pub fn answer_line<'a>(
     })
 }
 
+/// Plans a dry run without a room, so that no room shows its card. `text` is the command that
+/// `parsed` comes from.
+pub fn preview<'a>(
+    app: &'a App,
+    actor: &'a Actor,
+    parsed: AskLine,
+    text: &'a str,
+    now: Timestamp,
+) -> BoxFuture<'a, Result<Reply, LedgerError>> {
+    Box::pin(async move {
+        let (line, file) = attached(text);
+        let Some(who) = app.gate.admit(actor, None, line, now).await? else {
+            return Ok(Reply::Refused(app.gate.stranger(actor)));
+        };
+        let (id, action) = (RequestId::new(), parsed.action);
+        let caller = Caller { actor: actor.clone(), who, place: None, key: format!("{actor}:{id}"), now };
+        let reply = submit_change(app, id, &caller, parsed, line, file.is_some()).await?;
+        trace::begin(id, action, actor.kind(), now);
+        Ok(reply)
+    })
+}
+
 /// Refuses people who are not in the policy file before parsing their text. The only exception is a
 /// code for `people link`.
 async fn answer(

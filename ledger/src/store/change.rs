@@ -4,7 +4,7 @@ use super::signed::SignedApproval;
 use crate::store::time::utc;
 use crate::{Keys, Request, RequestId, Result, RunId, Target, Wait, sql};
 use jiff::Timestamp;
-use serde_json::Value;
+use serde_json::{Value, json};
 use sqlx::PgConnection;
 
 /// Writes the log entry of a change (G10). The trigger `card_changed` then schedules an update of
@@ -104,4 +104,40 @@ pub(super) async fn wake_paused(tx: &mut PgConnection, request: RequestId) -> Re
         request.0
     );
     query.execute(tx).await.map(drop).map_err(sql("wake a run"))
+}
+
+/// The reason for ending a request without a valid signature.
+pub(super) const FORGED: &str =
+    "somebody wrote this request or its approval directly into the database, so it cannot run";
+
+/// Ends a forged request and its run, so that it does not block others.
+pub(super) async fn end_forged(
+    tx: &mut PgConnection,
+    id: RequestId,
+    because: &str,
+    now: Timestamp,
+) -> Result<()> {
+    let wrong = sql("end a forged request");
+    let query = sqlx::query!(
+        "/* request.set_aside */ update request set note = $2, expires_at = null, updated_at = $3, state = case
+             when state in ('awaiting', 'approved') then 'expired'
+             when exists (select from step join run on run.id = step.run where run.request = $1) then 'unknown'
+             else 'failed' end
+         where id = $1 and state in ('awaiting', 'approved', 'running', 'verifying')",
+        id.0,
+        because,
+        utc(now)
+    );
+    let ended = query.execute(&mut *tx).await.map_err(wrong)?;
+    let query = sqlx::query!(
+        "update run set phase = 'done', worker = null, lease_until = null, ended_at = $2
+         where request = $1 and ended_at is null",
+        id.0,
+        utc(now)
+    );
+    query.execute(&mut *tx).await.map_err(wrong)?;
+    if ended.rows_affected() > 0 {
+        record(tx, id, "request.forged", "petrel", json!({"because": because}), now).await?;
+    }
+    Ok(())
 }

@@ -23,11 +23,19 @@ pub enum LedgerError {
     #[error("the lease on run {0} was lost to another worker")]
     Fenced(crate::RunId),
     /// The database schema has another version than this program.
-    #[error("the database schema is at version {found}, this build needs {needed}; run `petrel migrate`")]
+    #[error("the database schema is at version {found}, this build needs {needed}; {}", schema_advice(*.found, *.needed))]
     Schema { found: i64, needed: i64 },
     /// A stored value cannot be read, or does not allow the operation.
     #[error("cannot {what}: the stored data is invalid: {why}")]
     Corrupt { what: &'static str, why: String },
+}
+
+fn schema_advice(found: i64, needed: i64) -> &'static str {
+    if found > needed {
+        "a newer version has migrated it: use that version, or restore the backup from before the upgrade"
+    } else {
+        "run `petrel migrate`"
+    }
 }
 
 impl LedgerError {

@@ -36,6 +36,8 @@ pub struct RunWait {
     pub question: Option<RunQuestion>,
     /// Whether other runs may change the target during the wait.
     pub frees_target: bool,
+    /// Whether the change has passed its verification, and only waits for a second look.
+    pub is_verified: bool,
 }
 
 impl RunWait {
@@ -51,6 +53,7 @@ impl RunWait {
             due_at: until,
             question: None,
             frees_target: false,
+            is_verified: false,
         }
     }
 }
@@ -92,7 +95,7 @@ impl Ledger {
             "/* run.pause */ update run
              set worker = null, lease_until = null, at_work_since = null, attempt = 1, waits_for = $2, progress = $3,
                  waits_since = $4, waits_until = $5, watch = $6::text::json, due_at = $7, question = $8::text::json,
-                 start_by = $9, approval = $10, aside = $11, verified = (phase = 'verify')
+                 start_by = $9, approval = $10, aside = $11, verified = (phase = 'verify'), verified_signature = $12
              where id = $1",
             run.id.0,
             wait.waits_for,
@@ -104,7 +107,8 @@ impl Ledger {
             wait.question.as_ref().map(|question| self.signed_question(run.id, question)).transpose()?,
             utc(wait.start_by),
             self.keys.sign("approval", &SignedApproval::new(&request, run.id, wait.start_by)),
-            wait.frees_target
+            wait.frees_target,
+            wait.is_verified.then(|| self.keys.sign("verified", &run.id))
         );
         query.execute(&mut *tx).await.map_err(wrong)?;
         let warn_at = wait.until - WARN_BEFORE;

@@ -4,7 +4,7 @@
 //! Leases use the clock of the database, because the clocks of replicas differ. Decisions use
 //! `now`.
 
-use super::request::{FORGED, end_forged};
+use super::change::{FORGED, end_forged};
 use super::request_row::RequestRow;
 use super::signed::SignedApproval;
 use super::step_row::StepRow;
@@ -30,6 +30,10 @@ const OTHER_VERSION: &str =
 const NO_PLAN: &str =
     "The request's encrypted plan is missing or was changed in the database. Request the change again.";
 
+/// The reason for ending a run whose steps Petrel cannot trust.
+const UNSIGNED_STEP: &str = "A step of this run is not signed: an older version of Petrel started the run, or \
+    somebody changed the database. Petrel undoes nothing, also no temporary change or paused sync. Check the target by hand.";
+
 /// The row that a claim returns. The request still has its state from before the claim.
 struct ClaimedRow {
     request: String,
@@ -45,6 +49,7 @@ struct ClaimedRun {
     token: i64,
     approval: String,
     start_by: Option<Timestamp>,
+    verified_signature: Option<String>,
 }
 
 impl Ledger {
@@ -119,10 +124,13 @@ impl Ledger {
         let request: RequestRow = read(&row.request)?;
         let id = RequestId(request.id);
         self.wake(Wake::Request(id));
-        let (Some(run), Ok(ClaimedRun { token, approval, start_by })) = (self.run(&row.run), read(&row.run))
+        let (Some(mut run), Ok(ClaimedRun { token, approval, start_by, verified_signature })) =
+            (self.run(&row.run), read(&row.run))
         else {
             return self.end_forged(id, FORGED, now).await;
         };
+        run.verified &=
+            verified_signature.is_some_and(|signature| self.keys.verify("verified", &run.id, &signature));
         let start_by = start_by.unwrap_or(Timestamp::MIN);
         let has_keys = [&request.ask_signature, &request.plan_signature, &approval]
             .into_iter()
@@ -157,9 +165,11 @@ impl Ledger {
                 return self.end_forged(id, NO_PLAN, now).await;
             }
         };
-        let steps = if run.attempt > 1 { self.steps(run.id).await? } else { Some(Vec::new()) };
-        // Without its checkpoints, the run could repeat a step.
-        let Some(steps) = steps else { return self.end_forged(id, FORGED, now).await };
+        // Without its checkpoints, the run could repeat a step. Read them also for the first
+        // attempt, whose number could be forged.
+        let Some(steps) = self.steps(run.id).await? else {
+            return self.end_forged(id, UNSIGNED_STEP, now).await;
+        };
         let answers = match &run.question {
             Some(question) => self.answers(&self.pool, id, &question.digest()).await?,
             None => Vec::new(),

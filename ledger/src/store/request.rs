@@ -1,6 +1,6 @@
 //! Writes requests and votes. Each change is one short transaction.
 
-use super::change::{queue_run, record, wake_paused, write_state};
+use super::change::{FORGED, end_forged, queue_run, record, wake_paused, write_state};
 use super::current::lock_request;
 use super::request_row::RequestRow;
 use super::signed::signed_vote;
@@ -399,40 +399,4 @@ async fn remove_from_queue(tx: &mut PgConnection, request: &Request) -> Result<(
         utc(request.updated_at)
     );
     query.execute(tx).await.map(drop).map_err(sql("remove a run from the queue"))
-}
-
-/// The reason for ending a request without a valid signature.
-pub(super) const FORGED: &str =
-    "somebody wrote this request or its approval directly into the database, so it cannot run";
-
-/// Ends a forged request and its run, so that it does not block others.
-pub(super) async fn end_forged(
-    tx: &mut PgConnection,
-    id: RequestId,
-    because: &str,
-    now: Timestamp,
-) -> Result<()> {
-    let wrong = sql("end a forged request");
-    let query = sqlx::query!(
-        "/* request.set_aside */ update request set note = $2, expires_at = null, updated_at = $3, state = case
-             when state in ('awaiting', 'approved') then 'expired'
-             when exists (select from step join run on run.id = step.run where run.request = $1) then 'unknown'
-             else 'failed' end
-         where id = $1 and state in ('awaiting', 'approved', 'running', 'verifying')",
-        id.0,
-        because,
-        utc(now)
-    );
-    let ended = query.execute(&mut *tx).await.map_err(wrong)?;
-    let query = sqlx::query!(
-        "update run set phase = 'done', worker = null, lease_until = null, ended_at = $2
-         where request = $1 and ended_at is null",
-        id.0,
-        utc(now)
-    );
-    query.execute(&mut *tx).await.map_err(wrong)?;
-    if ended.rows_affected() > 0 {
-        record(tx, id, "request.forged", "petrel", json!({"because": because}), now).await?;
-    }
-    Ok(())
 }

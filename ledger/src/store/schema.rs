@@ -30,7 +30,7 @@ const GRANTS: &[(&str, &str)] = &[
         "select, insert (id, request, revision, target, targets, urgent, phase, queued_at, start_by, approval, waits_for,
              waits_until), update",
     ),
-    ("step", "select, insert, update"),
+    ("step", "select, insert, update (state, intent, outcome, intended_at, ended_at, signature)"),
     ("answer", "select, insert"),
     ("pull_request", "select, insert, update (state, due_at, signature)"),
     ("card", "select, insert (id, request, incident, said, key), update, delete"),

@@ -1,10 +1,9 @@
 //! Approved runs that must wait before they start: for their planned start, the end of a freeze, or
 //! a limit. Only the runner's reconciler releases them.
 
-use super::change::{record, write_state};
+use super::change::{FORGED, end_forged, record, write_state};
 use super::current::{Locked, lock_request, lock_run_and_request};
 use super::limit;
-use super::request::{FORGED, end_forged};
 use super::signed::SignedApproval;
 use crate::store::error::corrupt;
 use crate::store::time::{timestamp, utc};

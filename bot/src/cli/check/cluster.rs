@@ -54,7 +54,11 @@ pub async fn check(config: &Config, report: &mut CheckReport) {
                 // Remove the cluster's name from the error, because the report line already begins
                 // with it.
                 let text = text.strip_prefix(&format!("{what}: ")).unwrap_or(&text);
-                report.error(&what, text, "check its address, its token and the rights of the token");
+                let fix = format!(
+                    "check its address and its token; `petrel rbac {}` prints the rights it needs",
+                    health.name
+                );
+                report.error(&what, text, &fix);
             }
         }
     }

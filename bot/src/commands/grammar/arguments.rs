@@ -38,7 +38,7 @@ pub fn for_changes(command: clap::Command) -> clap::Command {
         .arg(why())
         .arg(option(TICKET, "NUMBER", "The ticket of this change, such as OPS-123; a policy can demand it"))
         .arg(at("Approve now, start later"))
-        .arg(flag(DRY_RUN, "Only show the plan; make no request").long("dry-run"))
+        .arg(flag(DRY_RUN, "Only show the plan; change nothing").long("dry-run"))
 }
 
 /// The option `--at`, such as `--at "Sun 02:00"`. Its help begins with `purpose`.

@@ -264,7 +264,11 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
             let names = all.iter().map(|entry| entry.name()).chain([BREAK_GLASS]);
             let wrong = Wrong::at(&typed, words, format!("there is no command '{typed}'"));
             if let Some(advice) = habit::advice(words) {
-                return wrong.hint(advice.into());
+                // The first sentence of the advice is the heading.
+                return match advice.split_once(". ") {
+                    Some((first, rest)) => Wrong { message: first.into(), ..wrong }.hint(rest.into()),
+                    None => wrong.hint(advice.into()),
+                };
             }
             let near = completed(&typed, names.clone()).or_else(|| nearest(&typed, names));
             match (habit::translate(words), near) {

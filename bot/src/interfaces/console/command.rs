@@ -1,11 +1,12 @@
 //! Shows a command as a form. Other pages link to filled forms, such as
 //! `/commands/restart?target=deploy/checkout&namespace=shop&cluster=prod-eu`.
 
-use super::draw::command::{DRY_RUN, Form};
+use super::draw::command::Form;
 use super::{form::VerifiedForm, problem::ErrorPage, room, rooms, viewer::Viewer};
 use crate::app::App;
 use crate::cards::{Card, Tone};
-use crate::commands::{completion, grammar, line};
+use crate::commands::grammar::{AskLine, Line};
+use crate::commands::{answer, completion, grammar, line, reply::Reply};
 use crate::config::Room;
 use actions::objects::{WORKLOADS, parse_target};
 use actions::policy::Who;
@@ -35,7 +36,7 @@ pub(super) async fn page(
     draw(&app, &viewer, &name, values, None, None).await
 }
 
-/// Handles `POST /commands/{name}`, which sends the command to the room.
+/// Handles `POST /commands/{name}`, which sends the command to the room or shows its plan.
 pub(super) async fn send(
     State(app): State<App>,
     Path(name): Path<String>,
@@ -46,23 +47,53 @@ pub(super) async fn send(
     let place = rooms::place(&app, &viewer, given(ROOM))?;
     let (who, now) = (viewer.who(), Timestamp::now());
     let clusters = app.clusters_for(&who, now);
-    if let Err(wrong) = grammar::parse(&text, &line::context(&app, Some(&place), &clusters)) {
-        return Ok(draw(&app, &viewer, &name, values, Some(&*wrong), None).await?.into_response());
-    }
-    let (_, request, whisper) = room::send(&app, &viewer, &place, given(KEY), &text).await?;
-    let is_dry_run = values.contains_key(DRY_RUN);
-    let keeps_form = is_dry_run || grammar::takes_file(&name);
-    let wrong = whisper.as_ref().filter(|card| card.tone == Tone::Bad && keeps_form);
-    let plan = match request.filter(|_| is_dry_run) {
-        Some(id) => app.view_for(&who, id, now).await?,
-        None => None,
+    let parsed = grammar::parse(&text, &line::context(&app, Some(&place), &clusters));
+    let parsed = match parsed {
+        Ok(parsed) => parsed,
+        Err(wrong) => {
+            return Ok(draw(&app, &viewer, &name, values, Some(&*wrong), None).await?.into_response());
+        }
     };
-    // Show the form again after a dry run or a mistake, so that a typed file is not lost.
-    if wrong.is_some() || plan.is_some() {
-        let plan = plan.map(|view| rooms::request_card(&app, &viewer, &view, now));
-        return Ok(draw(&app, &viewer, &name, values, wrong, plan).await?.into_response());
+    let closed = app.config.room(&place).and_then(|room| line::not_here(room, &parsed));
+    if let Line::Ask(parsed) = parsed
+        && parsed.dry_run
+    {
+        let (wrong, plan) = match closed {
+            Some(closed) => (Some(closed), None),
+            None => preview(&app, &viewer, parsed, &text, now).await?,
+        };
+        return Ok(draw(&app, &viewer, &name, values, wrong.as_ref(), plan).await?.into_response());
+    }
+    let (_, whisper) = room::send(&app, &viewer, &place, given(KEY), &text).await?;
+    let wrong = whisper.as_ref().filter(|card| card.tone == Tone::Bad && grammar::takes_file(&name));
+    // Show the form again after a mistake, so that a typed file is not lost.
+    if wrong.is_some() {
+        return Ok(draw(&app, &viewer, &name, values, wrong, None).await?.into_response());
     }
     room::answered(&app, &viewer, place.room(), whisper).await
+}
+
+/// Plans a dry run and posts nothing in a room. Returns the card of the error, or that of the plan.
+async fn preview(
+    app: &App,
+    viewer: &Viewer,
+    parsed: AskLine,
+    text: &str,
+    now: Timestamp,
+) -> Result<(Option<Card>, Option<Card>), ErrorPage> {
+    room::check_length(text)?;
+    room::check_rate(app, viewer, text)?;
+    Ok(match answer::preview(app, &viewer.actor, parsed, text, now).await? {
+        Reply::Request(request) => {
+            let who = viewer.who();
+            let view = app.view_for(&who, request.id, now).await?;
+            (None, view.map(|view| rooms::request_card(app, viewer, &view, now)))
+        }
+        Reply::Refused(refusal) => (Some(crate::cards::draw::refusal(&refusal)), None),
+        Reply::Public(card) | Reply::Private(card) | Reply::PublicError(card) | Reply::PrivateError(card) => {
+            (Some(*card), None)
+        }
+    })
 }
 
 async fn draw(

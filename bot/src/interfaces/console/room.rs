@@ -146,6 +146,21 @@ fn key(viewer: &Viewer, key: &str) -> Result<String, ErrorPage> {
     }
 }
 
+/// Counts a command or click. Fails if the person has exceeded the rate limit.
+pub(super) fn check_rate(app: &App, viewer: &Viewer, text: &str) -> Result<(), ErrorPage> {
+    if admit(app, &viewer.actor, 1, text).is_err() {
+        return Err(ErrorPage::TooMany("You have sent too many commands within a minute. Try again later."));
+    }
+    Ok(())
+}
+
+pub(super) fn check_length(text: &str) -> Result<(), ErrorPage> {
+    if grammar::attached(text).0.chars().count() > LINE {
+        return Err(ErrorPage::Bad(format!("A command can have at most {LINE} characters.")));
+    }
+    Ok(())
+}
+
 /// Stores an event in the inbox. Returns `None` if the inbox already contains it.
 async fn receive(
     app: &App,
@@ -156,9 +171,7 @@ async fn receive(
     now: Timestamp,
 ) -> Result<Option<Inbound>, ErrorPage> {
     let text = if let ChatEvent::Line { text } = event { text.as_str() } else { "" };
-    if admit(app, &viewer.actor, 1, text).is_err() {
-        return Err(ErrorPage::TooMany("You have sent too many commands within a minute. Try again later."));
-    }
+    check_rate(app, viewer, text)?;
     let (key, actor, place, event) = (key.to_string(), viewer.actor.clone(), place.clone(), event.clone());
     let arrival = Arrival { key, actor, place, event, reply_to: None };
     Ok(app.ledger.receive(&arrival, &app.worker, inbox::LEASE, now).await?)
@@ -194,7 +207,7 @@ pub(super) async fn say(
             false => answered(&app, &viewer, &form.room, None).await,
         };
     }
-    let (line, _, whisper) = send(&app, &viewer, &place, &form.key, text).await?;
+    let (line, whisper) = send(&app, &viewer, &place, &form.key, text).await?;
     if !wants_json(&headers) {
         return answered(&app, &viewer, &form.room, whisper).await;
     }
@@ -206,19 +219,16 @@ pub(super) async fn say(
     Ok(Json(json!({ "line": line, "whisper": whisper })).into_response())
 }
 
-/// Sends a command to a room. Returns the message with the command, the id of the request that the
-/// command can create, and the private answer. There is no id if the same form was sent before.
+/// Sends a command to a room. Returns the message with the command, and the private answer.
 pub(super) async fn send(
     app: &App,
     viewer: &Viewer,
     place: &Place,
     sent: &str,
     text: &str,
-) -> Result<(i64, Option<RequestId>, Option<Card>), ErrorPage> {
+) -> Result<(i64, Option<Card>), ErrorPage> {
     let key = key(viewer, sent)?;
-    if grammar::attached(text).0.chars().count() > LINE {
-        return Err(ErrorPage::Bad(format!("A command can have at most {LINE} characters.")));
-    }
+    check_length(text)?;
     let now = Timestamp::now();
     let event = ChatEvent::Line { text: text.to_string() };
     let inbound = receive(app, viewer, &key, place, &event, now).await?;
@@ -226,8 +236,7 @@ pub(super) async fn send(
     let guard = json!(line::guard(app, place, text));
     let shown = people::without_code(text);
     let line = app.ledger.room_line(&key, place, &viewer.actor, shown, &guard, now).await?;
-    let request = inbound.as_ref().map(|inbound| RequestId(inbound.id.0));
-    Ok((line, request, handle(app, inbound).await?))
+    Ok((line, handle(app, inbound).await?))
 }
 
 /// Returns the room's page after a command, for browsers without JavaScript.

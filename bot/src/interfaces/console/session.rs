@@ -84,8 +84,8 @@ impl CookieContent {
         mac.finalize().into_bytes().into()
     }
 
-    /// Verifies a text from [`CookieContent::sign`] with the same purpose. `token` returns the token of a
-    /// person.
+    /// Verifies a text from [`CookieContent::sign`] with the same purpose. `token` returns the
+    /// token of a person.
     fn verify<'a>(
         signed: &str,
         purpose: Purpose,

@@ -112,6 +112,7 @@ pub(super) fn draw(to: &str, provider: Option<&str>, error: Option<&str>) -> Mar
                 }
                 button.button.primary { "Sign in" }
             }
+            p.small { "Ask the person who runs Petrel for a token. If you installed Petrel, the output of Helm or the demo shows how to get yours." }
         },
     )
 }

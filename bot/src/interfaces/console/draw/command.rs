@@ -28,7 +28,7 @@ pub struct Form<'a> {
 }
 
 /// The name of the field that the form shows as a button.
-pub const DRY_RUN: &str = "dry_run";
+const DRY_RUN: &str = "dry_run";
 
 /// Returns the sort order of a form field: 0 for required arguments, 1 for the reason, 2 for
 /// cluster and namespace, 3 for options that are set, and 4 for the other options, which are
@@ -99,7 +99,12 @@ impl Form<'_> {
 fn control(field: &Field, value: &str, words: &[String]) -> Markup {
     let Field { name, help, takes, is_required, before, .. } = field;
     let list = format!("words-{name}");
-    let text = html! { strong { (upper(&name.replace(['_', '-'], " "))) @if *is_required { " (required)" } } span { (visible::line(help)) } };
+    // The label already says "Why" or "Cluster", so the help does not repeat it.
+    let help = match help.split_once("; ") {
+        Some((first, rest)) if first.eq_ignore_ascii_case(name) => upper(rest),
+        _ => help.to_string(),
+    };
+    let text = html! { strong { (upper(&name.replace(['_', '-'], " "))) @if *is_required { " (required)" } } span { (visible::line(&help)) } };
     html! {
         @match takes {
             Takes::Switch => label.switch { input type="checkbox" name=(name) checked[!value.is_empty()]; (text) },

@@ -30,8 +30,8 @@ use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
 const NO_SUCH: ErrorPage = ErrorPage::NotFound("This request does not exist.");
-/// Returns the subject of the challenge for a new passkey. It changes with each new passkey, so that
-/// nobody can use a confirmation twice.
+/// Returns the subject of the challenge for a new passkey. It changes with each new passkey, so
+/// that nobody can use a confirmation twice.
 fn adding(count: usize) -> String {
     format!("add {count}")
 }

@@ -132,7 +132,7 @@ mod tests {
             (statement("webauthn.get", "c1", origin, host, CHECKED), "a different action"),
             (statement("webauthn.get", "c2", "https://evil.example", host, CHECKED), "another site"),
             (statement("webauthn.get", "c2", origin, "evil.example", CHECKED), "another site"),
-            (statement("webauthn.get", "c2", origin, host, 1), "did not check"),
+            (statement("webauthn.get", "c2", origin, host, 1), "did not verify"),
         ] {
             assert!(use_of(&statement).unwrap_err().contains(why), "{why}");
         }

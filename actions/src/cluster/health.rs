@@ -1,0 +1,95 @@
+//! Checks whether a cluster responds, has ready nodes, and lets Petrel watch it.
+
+use super::access::{EVENTS, NODES, PODS, Right, Verb, may};
+use super::error::ClusterError;
+use super::registry::{Cluster, Clusters};
+use crate::json::has_condition;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// Maximum number of nodes that `health` counts.
+const NODES_COUNTED: u32 = 10_000;
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Health {
+    pub name: String,
+    /// The version of the API server, for example `v1.36.1`.
+    /// `None` if the cluster does not respond.
+    pub version: Option<String>,
+    /// Duration of the last call with a response.
+    pub latency_ms: Option<u64>,
+    /// Number of ready nodes and of all nodes. `None` if unknown.
+    pub nodes: Option<(u32, u32)>,
+    /// Why the cluster is not healthy.
+    pub trouble: Option<String>,
+    pub labels: BTreeMap<String, String>,
+}
+
+impl Clusters {
+    /// Checks all clusters at the same time, each with its own timeout.
+    pub async fn health(&self) -> Vec<Health> {
+        let all = self.all();
+        futures::future::join_all(all.iter().map(Cluster::health)).await
+    }
+}
+
+impl Cluster {
+    /// Returns true if the API server responds. This is cheaper than `health`.
+    pub async fn answers(&self) -> bool {
+        self.version().await.is_ok()
+    }
+    /// Returns the rights that `watch = true` needs and Petrel lacks. Asks the cluster, because
+    /// only one replica runs the watcher. Returns no rights if the cluster does not answer.
+    pub async fn missing_watch_rights(&self) -> Vec<Right> {
+        if !self.is_watched() {
+            return Vec::new();
+        }
+        let needed = may([Verb::List, Verb::Watch], [PODS, NODES, EVENTS]);
+        self.not_allowed(&needed).await.unwrap_or_default()
+    }
+    /// Reads the version, the nodes and the rights to watch, within one timeout.
+    pub async fn health(&self) -> Health {
+        let mut health = Health {
+            name: self.name().to_string(),
+            version: None,
+            latency_ms: None,
+            nodes: None,
+            trouble: None,
+            labels: self.labels().clone(),
+        };
+        let asked = tokio::time::timeout(self.timeout(), async {
+            match self.version().await {
+                Ok(version) => health.version = Some(version),
+                Err(error) => {
+                    health.trouble = Some(error.to_string());
+                    return;
+                }
+            }
+            match self.list("v1", "Node", None, None, None, NODES_COUNTED).await {
+                Ok(nodes) => {
+                    let ready = nodes.iter().filter(|node| has_condition(node, "Ready")).count();
+                    health.nodes = Some((ready as u32, nodes.len() as u32));
+                    if ready < nodes.len() {
+                        health.trouble =
+                            Some(format!("{} of {} nodes are not ready", nodes.len() - ready, nodes.len()));
+                    }
+                }
+                // Only a watched cluster needs the permission for nodes.
+                Err(ClusterError::Forbidden { .. }) => {}
+                Err(error) => health.trouble = Some(error.to_string()),
+            }
+            let missing = self.missing_watch_rights().await;
+            if !missing.is_empty() {
+                let rights = missing.iter().map(Right::to_string).collect::<Vec<_>>().join(", ");
+                health.trouble = Some(format!("Petrel cannot detect problems: not allowed to {rights}"));
+            }
+        })
+        .await;
+        if asked.is_err() {
+            health.trouble = Some(format!("no answer within {} s", self.timeout().as_secs()));
+        }
+        health.latency_ms = Some(self.0.latency_ms.load(std::sync::atomic::Ordering::Relaxed))
+            .filter(|known| *known != u64::MAX);
+        health
+    }
+}
