@@ -62,7 +62,7 @@ fn without_output(words: Vec<Word>) -> Vec<Word> {
     kept
 }
 
-/// Explains the options of a query that [`accept`] removes, and what to use instead.
+/// Explains the options of a query that `accept` removes, and what to use instead.
 pub fn ignored(line: &str) -> Option<String> {
     let words = split(line).ok()?;
     let notes = words.iter().filter_map(|word| match word.text.as_str() {
