@@ -7,7 +7,7 @@ use crate::json::items;
 use crate::lines;
 use crate::objects::{event_time, redact, warnings_about};
 use crate::owner::object;
-use crate::words;
+use crate::shorten;
 use jiff::Timestamp;
 use ledger::ObjectRef;
 use serde_json::Value;
@@ -59,7 +59,7 @@ pub(crate) async fn warnings(cluster: &Cluster, about: &ObjectRef, since: Timest
     for event in events.iter().rev().filter(is_new) {
         let text = |field: &str| event[field].as_str().unwrap_or_default();
         let message = redact(text("message")).replace('\n', " ");
-        let line = words::cut(&format!("{}: {message}", text("reason")), WIDE);
+        let line = shorten::cut(&format!("{}: {message}", text("reason")), WIDE);
         if said.insert((text("reason"), &event["involvedObject"]["uid"])) && !lines.contains(&line) {
             lines.push(line);
         }

@@ -2,6 +2,7 @@
 //! The gate makes a plan, asks the policy, and stores the request in one transaction.
 
 mod answer;
+mod cancel;
 mod explain;
 mod pull_request;
 mod stored;
@@ -19,12 +20,12 @@ use crate::secret::hide_typed;
 use crate::{catalogue, cluster, gitops, identity, trace};
 use jiff::Timestamp;
 use ledger::{
-    Activity, Actor, Ask, Decided, Decision, Ledger, LedgerError, Person, Place, Plan, Refusal, Related,
-    Request, RequestId, Shown, Stored,
+    Activity, Actor, Ask, Decision, Ledger, LedgerError, Person, Place, Plan, Refusal, Related, Request,
+    RequestId, Shown, Stored,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
-use stored::{readable, with_facts};
+use stored::readable;
 use tracing::{Instrument, debug_span};
 
 /// The rule name in refusals of the external compliance check.
@@ -52,7 +53,8 @@ pub enum Submitted {
     NoPlan(String),
     /// The cluster is already in this state. The text is for people.
     Nothing(String),
-    /// The identity or the action is unknown.
+    /// The gate stored no request. For example, the identity is unknown, or the policy refuses
+    /// every possible plan.
     Refused(Refusal),
 }
 
@@ -245,83 +247,6 @@ impl Gate {
         }
         self.ledger.record(kind, actor.as_str(), request, &body, now).await?;
         Ok(())
-    }
-
-    /// Cancels a request. The requester and possible approvers may do that.
-    /// If no approval was needed, everybody who may make the same request can also cancel it.
-    pub async fn cancel(
-        &self,
-        request: RequestId,
-        actor: &Actor,
-        why: Option<&str>,
-        now: Timestamp,
-    ) -> Result<Decided, LedgerError> {
-        let why = why.map(hide_typed);
-        let span = trace::part_of(request, debug_span!("cancel"));
-        let outcome = self.try_cancel(request, actor, why.as_deref(), now).instrument(span).await?;
-        if let Decided::Refused(refusal) = &outcome {
-            self.refused("cancel.refused", actor, request, json!({ "why": why, "refusal": refusal }), now)
-                .await?;
-        }
-        Ok(outcome)
-    }
-
-    async fn try_cancel(
-        &self,
-        request: RequestId,
-        actor: &Actor,
-        why: Option<&str>,
-        now: Timestamp,
-    ) -> Result<Decided, LedgerError> {
-        let policy = self.policy.current();
-        let who = match identity::who(&policy, &self.ledger, actor).await? {
-            Some(who) => who,
-            None => return Ok(Decided::Refused(stranger(&policy, actor))),
-        };
-        let Some(view) = self.ledger.view(request).await? else {
-            return Ok(Decided::Refused(Refusal::NoSuchRequest));
-        };
-        let standing = view.request;
-        if let Err(refusal) = self.may_cancel(&policy, &who, actor, &standing, now) {
-            return Ok(Decided::Refused(refusal));
-        }
-        self.ledger.cancel(request, actor, why, now).await
-    }
-
-    fn may_cancel(
-        &self,
-        policy: &Policy,
-        who: &Who,
-        actor: &Actor,
-        request: &Request,
-        now: Timestamp,
-    ) -> Result<(), Refusal> {
-        let asker = &request.ask.person;
-        if who.person == *asker {
-            return Ok(());
-        }
-        match &request.decision {
-            Decision::Needs { quorum, .. } => {
-                policy.may_vote(who, asker, quorum).map_err(|_| Refusal::Policy {
-                    reason: format!(
-                        "Only {asker}, who asked for it, or someone in {} may cancel this.",
-                        quorum.groups.join(" or ")
-                    ),
-                })
-            }
-            Decision::Allow { .. } | Decision::Refuse { .. } => {
-                let ask = Ask { actor: actor.clone(), person: who.person.clone(), ..request.ask.clone() };
-                let decision = with_facts(&self.clusters, who, &ask, &request.plan, now, |facts| {
-                    policy.decide(facts).decision
-                });
-                let refused = Refusal::Policy {
-                    reason: format!(
-                        "Only {asker}, who asked for it, or someone who may request it too can cancel this."
-                    ),
-                };
-                if matches!(decision, Decision::Refuse { .. }) { Err(refused) } else { Ok(()) }
-            }
-        }
     }
 
     /// Fails if the parameters name an unknown person or cluster.

@@ -37,6 +37,7 @@ pub mod runner;
 pub mod schema;
 pub mod script;
 pub mod secret;
+pub mod shorten;
 pub mod trace;
 pub mod watcher;
 pub mod webhook;

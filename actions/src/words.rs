@@ -4,14 +4,6 @@ use crate::objects::{duration, masked};
 use ledger::{Condition, Formula, ObjectRef, Step, Target};
 use serde_json::json;
 
-/// Limits a text to `longest` characters. A shortened text ends with `…`.
-pub fn cut(text: &str, longest: usize) -> String {
-    match text.chars().count() <= longest {
-        true => text.to_string(),
-        false => text.chars().take(longest - 1).chain(['…']).collect(),
-    }
-}
-
 /// Returns a short description of a step, such as `change Deployment checkout`.
 pub fn step(step: &Step, target: &Target) -> String {
     let name = |object: &ObjectRef| name(object, target);

@@ -2,7 +2,7 @@
 
 use crate::access::{Guard, guard};
 use crate::app::App;
-use crate::commands::grammar::{Line, ParseContext, parse};
+use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use actions::policy::{Access, Scope, Who};
 use actions::secret::hide_typed;
 use chrono::DateTime;
@@ -123,7 +123,7 @@ impl App {
         let context = ParseContext { clusters: &clusters, ..ParseContext::default() };
         let mut all = Vec::new();
         for scheduled in &self.config.schedules {
-            let Ok(Line::Ask(line)) = parse(&scheduled.line, &context) else { continue };
+            let Ok(ParsedCommand::Ask(line)) = parse(&scheduled.line, &context) else { continue };
             let guard = Guard::from(Access::describe(&line.target));
             if !self.may_read(who, &guard, now) {
                 continue;

@@ -310,6 +310,19 @@ async fn expired_rows_are_deleted_in_batches() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_list_says_that_it_leaves_out_older_requests() {
+    let env = Environment::new("chat_older").await;
+    env.ask("scale deploy/checkout +1").await;
+    env.ask("scale deploy/checkout +2").await;
+    for line in ["requests --limit 1", "requests --limit 3"] {
+        assert_eq!(env.post("eve", line).await, None, "{line}");
+    }
+    let cards = cards(&env, 4).await;
+    let has_hint = |title: &str| cards.iter().find(|card| card.title == title).unwrap().text.is_some();
+    assert!(has_hint("Requests (1)") && !has_hint("Requests (2)"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_appear_in_lists_in_details_and_in_the_history_of_their_target() {
     let env = Environment::new("chat_lists").await;
     let card = env.ask("scale deploy/checkout +1").await;

@@ -277,6 +277,21 @@ states! {
 }
 
 #[test]
+fn the_card_of_a_failed_verification_begins_with_the_outcome_and_the_next_step() {
+    let cause = "verification failed: 2 pods crash-loop. The cluster says: BackOff: restarting";
+    let report = format!("{cause}. Undone, but there is a problem: {cause}. Check with `describe`");
+    let ended = verifying().end(Ended::RolledBack(report.clone()), at(100)).unwrap();
+    let card = draw::details(&with_run(ended, Phase::Done, None, &[]), &labels(), at(120));
+    let lines = [
+        "The change failed its check and was undone, but a problem remains: check the target now.",
+        "Verification failed: 2 pods crash-loop.",
+        "The cluster says: BackOff: restarting.",
+    ];
+    assert_eq!(card.text, Some(lines.join("\n")));
+    assert!(card.fields.contains(&("Full report".into(), report)), "{card:?}");
+}
+
+#[test]
 fn a_request_card_shows_all_details() {
     let view =
         with_run(verifying(), Phase::Verify, Some("4 of 6 pods ready"), &[(Phase::Act, StepState::Done)]);
@@ -335,7 +350,7 @@ fn the_result_of_a_fix_is_separate_from_the_incident_because_fewer_people_may_re
     let card = incident_with_fix(started(), Some("restore the previous state: shop/web:1"));
     assert_eq!(card.text.as_deref(), Some("No more automatic fixes."));
     let reason = ("Reason".to_string(), "Restore the previous state: shop/web:1".to_string());
-    assert!(card.fields.contains(&reason) && draw::FIX.contains(&"Reason"), "{:?}", card.fields);
+    assert!(card.fields.contains(&reason) && bot::cards::FIX.contains(&"Reason"), "{:?}", card.fields);
 }
 
 #[test]

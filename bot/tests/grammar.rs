@@ -8,8 +8,8 @@ use actions::{
 use bot::{
     cards::draw,
     commands::grammar::{
-        CompletionNames, Line, OwnCommand, ParseContext, complete, is_command, overview, parse, reference,
-        with_option,
+        CompletionNames, OwnCommand, ParseContext, ParsedCommand, complete, is_command, overview, parse,
+        reference, with_option,
     },
 };
 use heal::rules::RulesHandle;
@@ -20,7 +20,7 @@ fn clusters() -> Vec<String> {
 }
 
 /// Parses a command in a room without defaults.
-fn typed(line: &str) -> Result<Line, String> {
+fn typed(line: &str) -> Result<ParsedCommand, String> {
     let clusters = clusters();
     parse(line, &ParseContext { clusters: &clusters, ..ParseContext::default() })
         .map_err(|card| draw::text(&card, str::to_string))
@@ -61,7 +61,7 @@ fn the_example_of_every_command_parses_and_equals_its_canonical_form() {
         let line = typed(&example).unwrap_or_else(|error| panic!("{example}\n{error}"));
         let again = typed(line.canonical()).unwrap_or_else(|error| panic!("{}\n{error}", line.canonical()));
         assert_eq!(again.canonical(), line.canonical());
-        if let (Line::Ask(line), Line::Ask(again)) = (&line, &again) {
+        if let (ParsedCommand::Ask(line), ParsedCommand::Ask(again)) = (&line, &again) {
             assert_eq!(line, again);
         }
     }
@@ -86,20 +86,21 @@ fn a_room_with_defaults_fills_in_cluster_and_namespace_and_the_line_can_say_othe
         namespace: Some("shop"),
         ..ParseContext::default()
     };
-    let Ok(Line::Ask(line)) = parse("Scale deploy/checkout 6", &room) else { panic!("not an ask") };
+    let Ok(ParsedCommand::Ask(line)) = parse("Scale deploy/checkout 6", &room) else { panic!("not an ask") };
     assert_eq!(line.canonical, "scale deploy/checkout 6 -n shop -c prod-eu");
     assert_eq!(line.target.to_string(), "prod-eu: shop/Deployment checkout");
-    let Ok(Line::Ask(line)) = parse("scale deploy/checkout 6 -c staging --why 'load test'", &room) else {
+    let Ok(ParsedCommand::Ask(line)) = parse("scale deploy/checkout 6 -c staging --why 'load test'", &room)
+    else {
         panic!("not an ask")
     };
     assert_eq!((line.target.cluster.as_str(), line.why.as_deref()), ("staging", Some("load test")));
-    let Ok(Line::Query(line)) = parse("get pods -A", &room) else { panic!("not a query") };
+    let Ok(ParsedCommand::Query(line)) = parse("get pods -A", &room) else { panic!("not a query") };
     assert_eq!((line.namespace, line.canonical.as_str()), (None, "get pods -A -c prod-eu"));
 }
 
 #[test]
 fn break_glass_goes_before_an_action_and_needs_a_reason() {
-    let Ok(Line::Ask(line)) =
+    let Ok(ParsedCommand::Ask(line)) =
         typed("break-glass restart deploy/checkout -n shop -c prod-eu --why 'all hang'")
     else {
         panic!("not an ask")
@@ -114,7 +115,7 @@ fn break_glass_goes_before_an_action_and_needs_a_reason() {
 #[test]
 fn a_change_can_start_later_unless_it_breaks_the_glass() {
     let line = "restart deploy/checkout --at \"Sun 02:00\" -n shop -c prod-eu";
-    let Ok(Line::Ask(ask)) = typed(line) else { panic!("not an ask") };
+    let Ok(ParsedCommand::Ask(ask)) = typed(line) else { panic!("not an ask") };
     assert_eq!((ask.at, ask.canonical.as_str()), ("Sun 02:00".parse().ok(), line));
     assert!(wrong("restart deploy/checkout --at soon -n shop -c prod-eu").contains("write \"Sun 02:00\""));
     let urgent = wrong("break-glass restart deploy/a -n b -c prod-eu --why x --at 02:00");
@@ -182,6 +183,19 @@ fn changes_in_kubectls_words_get_the_same_command_of_petrel() {
 }
 
 #[test]
+fn the_options_context_and_replicas_of_kubectl_are_accepted() {
+    for (line, canonical) in [
+        ("kubectl --context prod-eu get pods -n shop", "get pods -n shop -c prod-eu"),
+        ("restart deploy/web -n shop --context=prod-eu", "restart deploy/web -n shop -c prod-eu"),
+        ("scale --replicas=3 deploy/web -n shop -c prod-eu", "scale deploy/web 3 -n shop -c prod-eu"),
+        ("scale deploy/web --replicas 3 -n shop --context prod-eu", "scale deploy/web 3 -n shop -c prod-eu"),
+    ] {
+        assert_eq!(typed(line).unwrap().canonical(), canonical);
+    }
+    assert!(typed("scale deploy/web --replicas=-1 -n shop -c prod-eu").is_err());
+}
+
+#[test]
 fn habits_from_other_tools_get_advice() {
     for (line, advice) in [
         ("use prod-eu", "Name the cluster and namespace with"),
@@ -207,10 +221,10 @@ fn queries_of_kubectl_and_slashes_are_understood() {
         ("k -n shop get po -o wide -w -c prod-eu", "get po -n shop -c prod-eu"),
         ("logs -f deploy/web --tail=20 -n shop -c prod-eu", "logs deploy/web --tail 20 -n shop -c prod-eu"),
     ] {
-        let Ok(Line::Query(line)) = typed(line) else { panic!("not a query: {line}") };
+        let Ok(ParsedCommand::Query(line)) = typed(line) else { panic!("not a query: {line}") };
         assert_eq!(line.canonical, canonical);
     }
-    assert!(matches!(typed("/whoami"), Ok(Line::Own(_))));
+    assert!(matches!(typed("/whoami"), Ok(ParsedCommand::Own(_))));
 }
 
 #[test]
@@ -261,7 +275,7 @@ fn an_empty_line_and_help_answer_with_the_short_list() {
 #[test]
 fn a_reason_is_inserted_at_the_right_place() {
     for line in ["restart deploy/a -n b -c prod-eu", "break-glass restart deploy/a -n b -c prod-eu"] {
-        let Ok(Line::Ask(ask)) = typed(&with_option(line, "why", "it \"hangs\" $now")) else {
+        let Ok(ParsedCommand::Ask(ask)) = typed(&with_option(line, "why", "it \"hangs\" $now")) else {
             panic!("{line}")
         };
         assert_eq!(ask.why.as_deref(), Some("it \"hangs\" $now"));
@@ -316,14 +330,16 @@ fn a_runbook_is_a_command_as_long_as_it_is_loaded() {
     assert!(wrong(&format!("kafka scale-out events {place}")).contains("there is no command 'kafka'"));
     load_runbooks(vec![runbook.load()]);
     for name in ["kafka-scale-out", "kafka scale-out", "Kafka scale-out"] {
-        let Ok(Line::Ask(line)) = typed(&format!("{name} events --add 2 {place}")) else { panic!("{name}") };
+        let Ok(ParsedCommand::Ask(line)) = typed(&format!("{name} events --add 2 {place}")) else {
+            panic!("{name}")
+        };
         assert_eq!(line.canonical, format!("kafka-scale-out events --add 2 {place}"));
         assert_eq!(line.target.to_string(), "prod-eu: kafka/KafkaNodePool events");
         assert_eq!(line.parameters, serde_json::json!({"add": 2}));
     }
     assert!(matches!(
         typed(&format!("break-glass kafka scale-out events --why x {place}")),
-        Ok(Line::Ask(line)) if line.break_glass
+        Ok(ParsedCommand::Ask(line)) if line.break_glass
     ));
     assert!(wrong(&format!("kafka scale-out events --ad 2 {place}")).contains("scale-out events --add 2"));
     assert!(draw::text(&overview(), str::to_string).contains("Runbooks\n    kafka-scale-out"));

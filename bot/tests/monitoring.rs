@@ -46,6 +46,14 @@ fn the_dashboard_and_the_alerts_use_metrics_that_exist() {
 }
 
 #[test]
+fn the_dashboard_shows_unwatchable_clusters_and_failed_checkpoints() {
+    let shown = names(include_str!("../../deploy/chart/files/dashboard.json"));
+    for metric in ["petrel_unwatchable_clusters", "petrel_checkpoint_failures_total"] {
+        assert!(shown.contains(metric), "{metric}");
+    }
+}
+
+#[test]
 fn the_alert_rules_load_and_report_a_missed_service_level() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests");
     for arguments in

@@ -146,6 +146,9 @@ async fn nobody_acts_as_somebody_else() {
     let mut changed = signed.clone();
     changed["spec"]["action"]["scale"]["replicas"] = 70.into();
     assert!(refused("ann@example.org", changed.clone(), signed.clone()).await.contains("cannot be changed"));
+    let mut ended = signed.clone();
+    ended["metadata"]["labels"] = json!({"petrel.dev/ended": "true"});
+    assert!(refused("eve", signed.clone(), ended).await.contains("cannot be changed"));
     // Petrel refuses a wrong token before it parses the body.
     let stranger = cluster.call("wrong-token-0123456789", "admit", "x".repeat(5 << 20)).await;
     assert_eq!(stranger, Err(StatusCode::NOT_FOUND));

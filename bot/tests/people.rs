@@ -193,3 +193,16 @@ async fn a_person_is_notified_of_a_new_identity_in_every_chat_where_petrel_knows
     // to the new identity itself.
     assert_eq!(Vec::from_iter(told), ["console:bob", "discord:100:2", "discord:dm:5", "slack:T1:U2"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_person_is_notified_of_every_new_passkey() {
+    let env = Environment::new("people_passkey").await;
+    for _ in 0..2 {
+        bot::commands::people::notify_passkey(&env.app, &Person("bob".into())).await.unwrap();
+    }
+    eventually("two messages", async || {
+        let cards = env.cards("ops", "bob").await;
+        cards.iter().filter(|card| card.title.contains("A passkey was added")).count() == 2
+    })
+    .await;
+}

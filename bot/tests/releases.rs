@@ -1,12 +1,16 @@
-//! Tests the commands `releases` and `release` about Helm releases.
+//! Tests the commands `releases` and `release` about Helm releases, and the option `--then`.
 
 use crate::browser::Browser;
-use crate::environment::{Environment, ROOM};
+use crate::environment::{Environment, POLICY, ROOM, actor, app, ledger, ops};
 use base64::{Engine, prelude::BASE64_STANDARD};
-use bot::serve;
-use ledger::testing::eventually;
+use bot::workers::{next_cluster, outbox};
+use bot::{cards::Card, interfaces::platform::ConsoleRooms, serve};
+use jiff::Timestamp;
+use ledger::testing::{self, PATIENCE, eventually};
+use ledger::{Ask, Ended, Related, Request, RequestId};
 use practice::{Practice, PracticeConfig};
 use serde_json::{Value, json};
+use std::sync::Arc;
 
 /// A Helm release in Helm's storage format: chart `web-1.5.0` with a Deployment `checkout`, and a
 /// ConfigMap `lost`, which does not exist. The values contain the password `hunter2`.
@@ -72,4 +76,30 @@ async fn one_page_shows_a_release_on_all_clusters_and_upgrades_production_last()
     let parts = ["cluster=staging&amp;then=prod-eu", "replicas: 3", "ConfigMap lost", "Roll back"];
     let text = shows("/releases/shop/checkout", &parts).await;
     assert!(!text.contains("hunter2"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_readers_of_the_next_cluster_see_why_a_change_does_not_continue_there() {
+    let app = app(ledger("releases_then").await, "[[room]]\nplace = \"console:ops\"\n", POLICY);
+    let (store, plan, now) = (&app.ledger, testing::plan("web"), Timestamp::now());
+    let parameters = json!({"chart": "shop/web", "then": "prod-us"});
+    let ask = Ask { action: "helm-upgrade".into(), parameters, ..testing::ask("web") };
+    let request =
+        Request::new(RequestId::new(), ask, testing::shown(&plan), testing::allow(), "p".into(), now);
+    store.submit(&request, &plan, &[], &Related::Nothing).await.unwrap();
+    let fence = store.claim_runs("w", PATIENCE, 1, now).await.unwrap().remove(0).fence;
+    store.begin_verify(&fence, now, now).await.unwrap();
+    store.end_run(&fence, &Ended::Succeeded, now).await.unwrap();
+
+    tokio::spawn(outbox::work(app.clone(), Arc::new(ConsoleRooms(store.clone()))));
+    tokio::spawn(next_cluster::work(app.clone()));
+    let card = eventually("the reason", async || {
+        let messages = store.room(&ops(), &actor("ann"), None, 9).await.unwrap();
+        let mut cards = messages.into_iter().filter_map(|one| serde_json::from_value::<Card>(one.card?).ok());
+        cards.find(|card| card.title.contains("does not continue"))
+    })
+    .await;
+    let clusters: Vec<&str> = card.guard.needs.iter().map(|access| access.cluster.as_str()).collect();
+    assert_eq!(clusters, ["prod-eu", "prod-us"]);
+    app.stop.cancel();
 }

@@ -1,6 +1,7 @@
 //! Tests the timeline of a workload: in the answers to `timeline` and `events`, and on the card of
 //! an incident.
 
+use crate::browser::Browser;
 use crate::environment::{Environment, ROOM};
 use bot::cards::incident;
 use heal::intake::messages::{Messages, place_of};
@@ -32,7 +33,7 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
     assert!(card.text.as_ref().is_some_and(|text| text.contains("no healing rule matches")), "{card:?}");
     let (label, text) = &card.fields[0];
     assert_eq!(label, "Changed shortly before");
-    assert!(text.contains("broken (by practice)"), "{text}");
+    assert!(text.contains("broken (by deploy-pipeline)"), "{text}");
     let labels: Vec<&str> = card.buttons.iter().map(|button| button.label.as_str()).collect();
     let usual =
         ["Roll back", "Restart", "Show logs", "Show deployment", "Take over", "Silence for 1 h", "Details"];
@@ -45,6 +46,26 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
     let times: Vec<String> = timeline.table.unwrap().rows.into_iter().map(|mut row| row.remove(0)).collect();
     assert!(times.is_sorted_by(|newer, older| newer >= older), "newest first: {times:?}");
     env.answer("ann", "timeline ns/shop", &["Deployment checkout: ", "Incident Sick"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn buttons_on_the_page_of_an_incident_show_their_result() {
+    let config = format!("{ROOM}[console]\nperson = [{{ person = \"ann\", token_env = \"ann\" }}]\n");
+    let env = Environment::with("incident_buttons", &config).await;
+    let ann = Browser::sign_in(bot::serve::router(env.app.clone()), "ann").await;
+    let page = ann.get(&format!("/incidents/{}", env.incident().await)).await.text;
+    assert!(page.contains("data-in-place"), "{page}");
+    let csrf = ann.csrf().await;
+    let click = async |key: &str, command: &str| {
+        let text = format!("{command} deployment/checkout -n shop -c prod-eu");
+        let own = [("csrf", csrf.as_str()), ("key", key), ("room", "ops"), ("in_place", "true")];
+        let fields = [&own[..], &[("text", text.as_str())]].concat();
+        ann.post("/say", &fields, "application/json").await.text
+    };
+    let logs = click("k0123456789", "logs").await;
+    assert!(logs.contains("data-notice") && logs.contains("checkout"), "{logs}");
+    let restart = click("k1123456789", "restart").await;
+    assert!(restart.contains(r#""location":"/requests/"#), "{restart}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,7 +5,8 @@
 //! use std::time::Duration;
 //!
 //! let load = |hour: i32| 100.0 + 40.0 * (f64::from(hour) / 24.0 * std::f64::consts::TAU).sin();
-//! let series = Series::new((0..14 * 24).map(load).collect::<Vec<_>>()).every(Duration::from_secs(3600));
+//! let two_weeks: Vec<f64> = (0..14 * 24).map(load).collect();
+//! let series = Series::new(two_weeks).every(Duration::from_secs(3600));
 //! let forecast = forecast(&series, &Options::horizon(48))?;
 //! let interval = forecast.interval(0.95);
 //! assert_eq!(forecast.mean.len(), 48);

@@ -28,7 +28,8 @@ pub async fn supervise<S: Clone, F: Future<Output = ()>>(state: S, work: impl Fn
 /// Tells a background worker when to look for work. The first tick comes at once.
 ///
 /// ```ignore
-/// let mut ticker = Ticker::new(POLL, &stop).woken_by(ledger.wakes(), |wake| *wake == Wake::Card, GATHER);
+/// let mut ticker = Ticker::new(POLL, &stop)
+///     .woken_by(ledger.wakes(), |wake| *wake == Wake::Card, GATHER);
 /// while ticker.next().await {
 ///     let done = do_one_batch().await;
 ///     if done == BATCH {

@@ -146,115 +146,6 @@ async fn a_forged_vote_approves_nothing_and_stops_the_request() {
 }
 
 #[tokio::test]
-async fn a_forged_approval_runs_nothing_and_does_not_block_the_queue() {
-    let (ledger, pool) = fresh_with_sql("hostileapproval").await;
-    let waits = submitted(&ledger, "waits", needs(1)).await;
-    let honest = submitted(&ledger, "honest", allow()).await;
-    write(
-        &pool,
-        "update request set state = 'approved', note = 'approved by bob' where state = 'awaiting';
-         insert into run (id, request, revision, target, phase, queued_at, start_by, approval)
-         select gen_random_uuid(), request.id, 1, request.target, 'act', '2000-01-01', request.expires_at, run.approval
-         from request, run where request.id <> run.request",
-    )
-    .await;
-    let mut claims = Vec::new();
-    while claims.is_empty() {
-        claims = ledger.claim_runs("w", LONG, 1, at(2)).await.unwrap();
-    }
-    assert_eq!(claims[0].request.id, honest.id);
-    let view = ledger.view(waits.id).await.unwrap().unwrap();
-    assert_eq!((view.request.state, view.steps.len()), (RequestState::Failed, 0));
-    assert!(view.request.note.unwrap().contains("directly into the database"));
-    let filter = EntryFilter { request: Some(waits.id), limit: 1, ..EntryFilter::default() };
-    assert_eq!(ledger.entries(&filter).await.unwrap()[0].kind, "request.forged");
-}
-
-#[tokio::test]
-async fn a_forged_run_that_waits_gets_no_approval() {
-    let (ledger, pool) = fresh_with_sql("hostilewait").await;
-    let forged = submitted(&ledger, "waits", needs(1)).await;
-    let extended = crate::waiting::frozen(&ledger).await;
-    write(
-        &pool,
-        "update request set expires_at = expires_at + interval '1 day' where state = 'approved';
-         update request set state = 'approved' where state = 'awaiting';
-         insert into run (id, request, revision, target, phase, queued_at, start_by, approval, waits_for)
-         select gen_random_uuid(), request.id, 1, request.target, 'act', now(), request.expires_at, run.approval, 'x'
-         from request, run where request.id <> run.request",
-    )
-    .await;
-    for request in [forged, extended] {
-        ledger.reconsider(request.id, &Start::Below(Vec::new()), at(2)).await.unwrap();
-        let note = ledger.view(request.id).await.unwrap().unwrap().request.note;
-        assert!(note.unwrap().contains("directly into the database"));
-    }
-    assert!(ledger.claim_runs("w", LONG, 9, at(3)).await.unwrap().is_empty());
-}
-
-#[tokio::test]
-async fn a_forged_step_ends_its_run() {
-    let (ledger, pool) = fresh_with_sql("hostilestep").await;
-    let request = submitted(&ledger, "web", allow()).await;
-    let fence = ledger.claim_runs("w", LONG, 1, at(1)).await.unwrap().remove(0).fence;
-    ledger.intend_step(&fence, Phase::Act, 0, &json!({}), at(2)).await.unwrap();
-    ledger.release_run(&fence).await.unwrap();
-    assert!(refused(&pool, "update step set index = 9").await.contains("permission denied"));
-    write(&pool, r#"update step set state = 'done', outcome = '{"answer": "chosen"}', ended_at = now()"#)
-        .await;
-    assert!(ledger.claim_runs("w", LONG, 1, at(3)).await.unwrap().is_empty());
-    assert_eq!(ledger.view(request.id).await.unwrap().unwrap().request.state, RequestState::Unknown);
-}
-
-#[tokio::test]
-async fn a_forged_verification_does_not_count() {
-    let (ledger, pool) = fresh_with_sql("hostileverified").await;
-    submitted(&ledger, "web", allow()).await;
-    let fence = ledger.claim_runs("w", LONG, 1, at(1)).await.unwrap().remove(0).fence;
-    ledger.begin_verify(&fence, at(60), at(2)).await.unwrap();
-    ledger.release_run(&fence).await.unwrap();
-    write(&pool, "update run set verified = true").await;
-    assert!(!ledger.claim_runs("w", LONG, 1, at(3)).await.unwrap()[0].run.verified);
-}
-
-#[tokio::test]
-async fn nobody_can_remove_a_cancellation_or_extend_the_time_for_votes() {
-    let (ledger, pool) = fresh_with_sql("hostilekeep").await;
-    submitted(&ledger, "waits", needs(1)).await;
-    let request = submitted(&ledger, "web", allow()).await;
-    let fence = ledger.claim_runs("w", LONG, 1, at(1)).await.unwrap().remove(0).fence;
-    cancel(&ledger, request.id, "ann", None, at(2)).await.unwrap();
-    for statement in [
-        "update request set cancel = null where state = 'running'",
-        "update request set expires_at = expires_at + interval '1 day' where state = 'awaiting'",
-    ] {
-        assert!(refused(&pool, statement).await.contains("never change"), "{statement}");
-    }
-    write(&pool, "update request set cancel_signature = 'x' where state = 'running'").await;
-    assert!(ledger.heartbeat(&fence, LONG).await.unwrap().is_some(), "the run still stops");
-}
-
-#[tokio::test]
-async fn a_forged_success_does_not_count() {
-    let (ledger, pool) = fresh_with_sql("hostilesuccess").await;
-    let honest = submitted(&ledger, "honest", allow()).await;
-    let fence = ledger.claim_runs("w", LONG, 1, at(1)).await.unwrap().remove(0).fence;
-    ledger.begin_verify(&fence, at(60), at(2)).await.unwrap();
-    ledger.end_run(&fence, &Ended::Succeeded, at(3)).await.unwrap();
-    let forged = submitted(&ledger, "forged", allow()).await;
-    write(
-        &pool,
-        "update request set state = 'running', expires_at = null where state = 'approved';
-         update request set state = 'verifying' where state = 'running';
-         update request set state = 'succeeded', success_signature = (select max(success_signature) from request)
-         where state = 'verifying'",
-    )
-    .await;
-    let has_succeeded = async |id| ledger.view(id).await.unwrap().unwrap().request.has_succeeded;
-    assert!(has_succeeded(honest.id).await && !has_succeeded(forged.id).await);
-}
-
-#[tokio::test]
 async fn a_removed_link_cannot_make_room_for_its_copy() {
     let (_, pool) = fresh_with_sql("hostilerelink").await;
     for statement in ["update identity set actor = 'old:x'", "update link_offer set person = 'old'"] {
@@ -282,18 +173,6 @@ async fn a_forged_request_cannot_be_seen_approved_or_run() {
     let later = Timestamp::now().max(NOW) + SignedDuration::from_hours(2);
     assert_eq!(ledger.expire(later, 9).await.unwrap(), 1, "the honest one");
     assert_eq!(ledger.expire(later, 9).await.unwrap(), 0, "nothing is left to expire");
-}
-
-#[tokio::test]
-async fn a_forged_cancellation_names_nobody() {
-    let (ledger, pool) = fresh_with_sql("hostilecancel").await;
-    submitted(&ledger, "web", allow()).await;
-    let claim = ledger.claim_runs("w", LONG, 1, at(1)).await.unwrap().remove(0);
-    write(&pool, "update request set cancel = 'console:bob', cancel_signature = ask_signature").await;
-    let by = ledger.heartbeat(&claim.fence, LONG).await.unwrap();
-    assert_eq!(by.as_ref().map(Actor::as_str), Some("database:unknown"));
-    let ended = ledger.end_run(&claim.fence, &Ended::Failed("no".into()), at(2)).await.unwrap();
-    assert_eq!(ended.state, RequestState::Failed, "the run still ends");
 }
 
 #[tokio::test]

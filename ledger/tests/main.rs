@@ -7,6 +7,7 @@ mod hostile;
 mod hostile_healing;
 mod hostile_people;
 mod hostile_rows;
+mod hostile_runs;
 mod inspection;
 mod inventory;
 mod investigation;

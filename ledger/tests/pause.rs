@@ -65,6 +65,18 @@ async fn a_run_that_asks_is_free_again_after_the_first_answer_to_this_question()
 }
 
 #[tokio::test]
+async fn a_typed_answer_that_is_older_than_the_question_does_not_count() {
+    let (ledger, _) = fresh("answer_older").await;
+    let (request, _) = asking(&ledger).await;
+    let typed_at = async |second| {
+        let answer = GivenChoice { at: at(second), ..given("bob", RunChoice::Retry) };
+        ledger.answer(request.id, &answer, None).await.unwrap()
+    };
+    assert_eq!(typed_at(2).await, Decided::Refused(Refusal::Answered));
+    assert!(matches!(typed_at(4).await, Decided::Accepted(_)));
+}
+
+#[tokio::test]
 async fn an_answer_does_not_continue_a_run_that_leaves_its_target_meanwhile() {
     let (ledger, sql) = fresh_with_sql("answer_meanwhile").await;
     let (request, claim) = asking(&ledger).await;

@@ -167,10 +167,11 @@ impl Practice {
     }
 
     /// Creates or replaces an object as an administrator, but keeps its status.
+    /// The field manager is `deploy-pipeline`, which timelines show as the author.
     /// Panics if the object is invalid.
     pub fn apply(&self, object: Value) -> Value {
         let mut state = self.cluster.lock();
-        let applied = seed::put(&mut state.store, object, &Writer::new("practice"));
+        let applied = seed::put(&mut state.store, object, &Writer::new("deploy-pipeline"));
         drop(state);
         self.cluster.wake.notify_one();
         (*applied).clone()

@@ -2,7 +2,7 @@
 
 use super::{change::merge_patch, draft::unblock, manifest, prelude::*};
 use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, exact};
-use crate::objects::{configured, diff, diff_new, listed, node_access, text};
+use crate::objects::{configured, diff, diff_new, listed, node_access, service_account, text};
 use crate::policy::Scope;
 use futures::future::try_join_all;
 use ledger::{Flow, Target, UndoWhen};
@@ -181,10 +181,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let is_high = |change: &ObjectChange| {
         POWERFUL.contains(&change.object.kind.as_str())
             || replaces_pods(change)
-            || takes_node(change).is_some()
+            || !new_powers(change).is_empty()
     };
     let risk = if changes.iter().any(is_high) { Risk::High } else { Risk::Medium };
-    blast.notes.extend(changes.iter().filter_map(takes_node));
+    blast.notes.extend(changes.iter().flat_map(new_powers));
     blast.facts.push((Blast::OBJECTS.into(), format!("{new} new, {} changed", changes.len() - new)));
     Ok(Plan {
         steps,
@@ -199,8 +199,36 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     })
 }
 
+/// Returns warnings about powers that pods get through a change.
+pub(super) fn new_powers(change: &ObjectChange) -> Vec<String> {
+    if change.after.is_null() {
+        return Vec::new();
+    }
+    [takes_node(change), takes_account(change), weakens_pod_security(change)].into_iter().flatten().collect()
+}
+
+/// Returns a warning if pods get another service account, or new pods do not use the default one.
+fn takes_account(change: &ObjectChange) -> Option<String> {
+    let ObjectChange { object, before, after, .. } = change;
+    let account = service_account(after);
+    (account != before.as_ref().map_or("default", service_account))
+        .then(|| format!("{} {} gets the rights of the service account {account}", object.kind, object.name))
+}
+
+/// Returns a warning if a namespace enforces a weaker Pod Security level than before.
+fn weakens_pod_security(change: &ObjectChange) -> Option<String> {
+    let level = |namespace: &Value| text(namespace, "/metadata/labels/pod-security.kubernetes.io~1enforce");
+    let (old, new) = (change.before.as_ref().map(level).unwrap_or_default(), level(&change.after));
+    // Without the label, the default of the cluster applies, which can be stricter than privileged.
+    let strength =
+        |level: &str| ["privileged", "", "baseline", "restricted"].iter().position(|one| *one == level);
+    let now = if new.is_empty() { "the default of the cluster" } else { new.as_str() };
+    (change.object.kind == "Namespace" && strength(&new) < strength(&old))
+        .then(|| format!("Namespace {} lowers its Pod Security level to {now}", change.object.name))
+}
+
 /// Returns a warning if pods get more access to their node than before.
-pub(super) fn takes_node(change: &ObjectChange) -> Option<String> {
+fn takes_node(change: &ObjectChange) -> Option<String> {
     let known = change.before.as_ref().map(node_access).unwrap_or_default();
     let access: Vec<String> =
         node_access(&change.after).into_iter().filter(|one| !known.contains(one)).collect();

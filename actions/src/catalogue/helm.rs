@@ -203,7 +203,9 @@ async fn content(context: &PlanContext<'_>, (revision, digest): &(Revision, Stri
         return Err(PlanError::Invalid(why));
     }
     let _turn = helm::turn(context.person).await.ok_or_else(busy)?;
-    helm::normalized(context.cluster, content).await.map_err(PlanError::Invalid)
+    let secrets = Secrets::of([&content.config]);
+    let normalized = helm::normalized(context.cluster, content).await;
+    normalized.map_err(|why| PlanError::Invalid(helm::for_people(&why, &secrets)))
 }
 
 fn busy() -> PlanError {
@@ -359,12 +361,14 @@ async fn render(
     let secrets = Secrets::of([&before.config, &context.parameters["values"]]);
     let _turn = helm::turn(context.person).await.ok_or_else(busy)?;
     let rendered = async {
-        let kept = helm::protect_secrets(context.cluster, &chart, before, &set, values).await?;
-        let rendered =
-            helm::render(context.cluster, release, &[command, &set].concat(), &chart, values).await?;
+        let values = helm::unambiguous(context.cluster, values).await?;
+        let kept = helm::protect_secrets(context.cluster, &chart, before, &set, &values).await?;
+        let command = [command, &set].concat();
+        let knows = |revision: &Release| helm::is_harmless(&chart, before, revision);
+        let rendered = helm::render(context.cluster, release, &command, &chart, &values, &knows).await?;
         helm::check_copies(before, &rendered.release, &kept).map(|()| rendered)
     };
-    rendered.await.map_err(|why| PlanError::Invalid(secrets.hide(&why)))
+    rendered.await.map_err(|why| PlanError::Invalid(helm::for_people(&why, &secrets)))
 }
 
 #[cfg(test)]

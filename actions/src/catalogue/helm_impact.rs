@@ -1,6 +1,6 @@
 //! Describes a change of a Helm release to approvers: differences, pods and warnings.
 
-use super::apply::{ObjectChange, POWERFUL, label, rollout, takes_node};
+use super::apply::{ObjectChange, POWERFUL, label, new_powers, rollout};
 use super::change::{merge_patch, three_way};
 use super::prelude::*;
 use crate::cluster::ClusterError;
@@ -70,15 +70,33 @@ pub async fn changes(
     new: &Objects,
     is_server_side: bool,
 ) -> Result<Vec<ObjectChange>> {
-    let all: Vec<&ObjectRef> = old.keys().chain(new.keys().filter(|key| !old.contains_key(key))).collect();
+    let all = pairs(old, new);
     let mut changes = Vec::new();
     for some in all.chunks(AT_ONCE) {
         let tried = some
             .iter()
-            .map(|object| attempt(context, asked, object, old.get(object), new.get(object), is_server_side));
+            .map(|&(object, old)| attempt(context, asked, object, old, new.get(object), is_server_side));
         changes.extend(try_join_all(tried).await?.into_iter().flatten());
     }
     Ok(changes)
+}
+
+/// Returns each object with its old manifest. An object stays the same if only the version of its
+/// API changes, and then appears with the new version.
+fn pairs<'a>(old: &'a Objects, new: &'a Objects) -> Vec<(&'a ObjectRef, Option<&'a Value>)> {
+    let kept = old.iter().filter(|(object, _)| new.contains_key(object) || same(new, object).is_none());
+    let added = new.keys().filter(|object| !old.contains_key(object));
+    let kept = kept.map(|(object, manifest)| (object, Some(manifest)));
+    kept.chain(added.map(|object| (object, same(old, object)))).collect()
+}
+
+/// Finds the manifest of an object in any version of its API group.
+fn same<'a>(all: &'a Objects, object: &ObjectRef) -> Option<&'a Value> {
+    fn identity(object: &ObjectRef) -> (&str, &str, Option<&str>, &str) {
+        let group = object.api_version.split_once('/').map_or("", |(group, _)| group);
+        (group, object.kind.as_str(), object.namespace.as_deref(), object.name.as_str())
+    }
+    all.iter().find(|(other, _)| identity(other) == identity(object)).map(|(_, manifest)| manifest)
 }
 
 /// Fails if an object has a kind that neither the cluster nor the release defines.
@@ -291,7 +309,7 @@ pub async fn impact(
         } else if POWERFUL.contains(&kind) {
             blast.notes.push(format!("{does} {name}"));
         }
-        blast.notes.extend(takes_node(change));
+        blast.notes.extend(new_powers(change));
         if !WORKLOADS.contains(&kind) {
             continue;
         }
@@ -317,7 +335,7 @@ pub async fn impact(
         }
         let created =
             ObjectChange { object: object.clone(), before: None, after: document.clone(), body: Value::Null };
-        blast.notes.extend(takes_node(&created));
+        blast.notes.extend(new_powers(&created));
         if *is_foreign {
             let name = label(object, namespace);
             blast.notes.push(format!("a hook replaces {name}, which another hook has created"));
@@ -361,6 +379,16 @@ mod tests {
         }
         assert!(!text.contains("hunter"), "{text}");
         assert_eq!(differences("shop", &[], &Value::Null, &Value::Null, &Secrets::default()), "");
+    }
+
+    #[test]
+    fn an_object_stays_the_same_in_another_version_but_not_in_another_group() {
+        let object = |version: &str| ObjectRef::new(version, "HorizontalPodAutoscaler", Some("shop"), "web");
+        let [v1, v2, other] = ["autoscaling/v1", "autoscaling/v2", "example.org/v1"].map(object);
+        let manifest = json!({});
+        let [old, newer, moved] = [&v1, &v2, &other].map(|one| Objects::from([(one.clone(), json!({}))]));
+        assert_eq!(pairs(&old, &newer), [(&v2, Some(&manifest))]);
+        assert_eq!(pairs(&old, &moved), [(&v1, Some(&manifest)), (&other, None)]);
     }
 
     #[test]

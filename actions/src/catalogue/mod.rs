@@ -53,6 +53,7 @@ use serde_json::Value;
 pub use action::{Action, PlanContext, PlanError, Result};
 pub(crate) use chosen::{chosen, counted};
 pub use definition::{Definition, Targets, quote};
+pub use external::EXTERNAL;
 pub(crate) use external::limit;
 pub use loaded::{generation, load_runbooks};
 pub use parameter::{Kind, Parameter, ParameterPosition};

@@ -1,6 +1,7 @@
 //! Defines the parameters of actions.
 //! Each kind of parameter means the same in commands, rules and the HTTP API.
 
+use crate::shorten::excerpt;
 use clap::builder::PossibleValuesParser;
 use serde_json::{Map, Value, json};
 use std::{ops::RangeInclusive, time::Duration};
@@ -185,10 +186,7 @@ impl Parameter {
             Value::String(word) => word.clone(),
             other => other.to_string(),
         };
-        let wrong = |wanted: String| {
-            let shown: String = word.chars().take(80).flat_map(char::escape_debug).collect();
-            format!("{}: '{shown}' is not {wanted}", self.name)
-        };
+        let wrong = |wanted: String| format!("{}: '{}' is not {wanted}", self.name, excerpt(&word));
         let read = match &self.kind {
             Kind::Text | Kind::Person | Kind::NextClusters => {
                 let may_be_empty = self.default == Some("");

@@ -181,7 +181,8 @@ pub fn exact(value: &Value) -> String {
             c => text.push(c),
         }
     }
-    text
+    // `helm` removes these words from everything that a template prints.
+    text.replace("<no value>", r"\u003cno value>")
 }
 
 /// Returns the packed chart for `helm`. `key` identifies the step that applies it.

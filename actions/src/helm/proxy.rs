@@ -107,7 +107,7 @@ async fn checked(answer: Response<Body>, knows: Knows<'_>) -> Response<Body> {
     };
     let body = body.to_bytes();
     if !are_known(&body, knows) {
-        let why = "somebody has replaced a revision since people approved the plan; request the change again";
+        let why = "somebody has replaced a revision since Petrel checked it; request the change again";
         return refusal(StatusCode::CONFLICT, why);
     }
     Response::from_parts(parts, Body::from(body.to_vec()))

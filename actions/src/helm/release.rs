@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, ClusterError, Result, without_objects};
 use crate::compute::compute;
 use crate::json;
-use crate::objects::{Secrets, masked, redact, text, yaml};
+use crate::objects::{Secrets, masked, text, yaml};
 use crate::yaml::{MOST_ALIASED, without_lists};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -230,7 +230,7 @@ impl Release {
 
     /// Hides secrets in a text of Helm or the chart, also copies of the release's secret values.
     fn without_secrets(&self, text: &str) -> String {
-        Secrets::of([&self.config]).hide(&redact(text))
+        Secrets::of([&self.config]).hide(text)
     }
 
     /// Returns true if this revision is the result of the step that `key` identifies.

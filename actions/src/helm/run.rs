@@ -1,4 +1,4 @@
-//! Runs the program `helm`.
+//! Runs the program `helm`. Its errors can contain secrets, so callers must use [`for_people`].
 
 use super::chart::{
     MANIFESTS, VALUES, approved, archive, check_places, exact, manifests, only_values, reader, schema,
@@ -9,7 +9,8 @@ use super::source;
 use super::source::HelmChart;
 use crate::cluster::{Cluster, without_objects};
 use crate::json;
-use crate::objects::redact;
+use crate::objects::Secrets;
+use crate::shorten::cut;
 use http::{Method, StatusCode};
 use ledger::{ObjectRef, Person};
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -74,12 +75,14 @@ pub async fn turn(person: &Person) -> Option<impl Sized> {
 
 /// Renders a chart without changing anything. `command` is `install` or `upgrade`, with options.
 /// `values` is YAML. The chart sees no objects of the cluster, unless its source allows that.
+/// `knows` decides about each revision that `helm` reads.
 pub async fn render(
     cluster: &Cluster,
     release: &ObjectRef,
     command: &[String],
     chart: &HelmChart,
     values: &str,
+    knows: Knows<'_>,
 ) -> Result<Rendered, String> {
     let files = [memory(&chart.archive), memory(values.as_bytes())];
     let [Ok((file, path)), Ok((values, values_path))] = files else { return Err(NO_MEMORY.into()) };
@@ -103,7 +106,7 @@ pub async fn render(
         ["--values", &values_path, "--dry-run=server", "--output", "json", "--skip-schema-validation"]
             .map(String::from);
     let arguments = [&arguments(release, command, Some(&path))[..], &options].concat();
-    let printed = run(cluster, &may, &|_| true, &arguments, RENDER_WITHIN).await?;
+    let printed = run(cluster, &may, knows, &arguments, RENDER_WITHIN).await?;
     drop((file, values));
     let mut rendered: Release =
         json::read(&printed).map_err(|error| format!("helm did not print a release: {error}"))?;
@@ -243,7 +246,7 @@ fn memory(bytes: &[u8]) -> io::Result<(File, String)> {
     Ok((file, path))
 }
 
-/// Runs `helm` and returns its output. The error is shown to people.
+/// Runs `helm` and returns its output.
 async fn run(
     cluster: &Cluster,
     may: May<'_>,
@@ -296,13 +299,12 @@ async fn run(
     }
     let complaints = String::from_utf8_lossy(&complaints);
     let why = complaints.split_once("Error: ").map_or(&*complaints, |(_, why)| why).trim();
-    Err(format!("helm: {}", shortened(&redact(&without_objects(why)))))
+    Err(format!("helm: {}", without_objects(why)))
 }
 
-/// Cuts a long error after a whole word. Callers could not recognise the beginning of a secret.
-fn shortened(error: &str) -> &str {
-    let Some((end, _)) = error.char_indices().nth(LONGEST_ERROR) else { return error };
-    error[..end].rsplit_once(char::is_whitespace).map_or("", |(words, _)| words)
+/// Returns a short version of an error, without secrets.
+pub fn for_people(error: &str, secrets: &Secrets) -> String {
+    cut(&secrets.hide(error), LONGEST_ERROR)
 }
 
 async fn read(stream: Option<impl AsyncRead + Unpin>) -> Vec<u8> {

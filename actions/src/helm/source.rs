@@ -15,6 +15,7 @@ use reqwest::Url;
 use serde::Deserialize;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -183,8 +184,8 @@ impl RegistryClient {
         let path = found.urls.first().ok_or("index.yaml has no address for it")?;
         let (address, is_inside) = address(url, path).ok_or("index.yaml has a wrong address for it")?;
         if !is_inside {
-            // The chart is on another host, which must not get the login.
-            self.login = None;
+            // The chart is on another host, which must get neither the login nor the token.
+            (self.login, self.token) = (None, None);
         }
         let archive = self.get(address.as_str(), "*/*", LARGEST_CHART).await?;
         check(archive, found.digest.trim_start_matches("sha256:"))
@@ -200,8 +201,7 @@ impl RegistryClient {
         let version = version.ok_or("choose a version with --version")?;
         let (host, folder) = at.split_once('/').unwrap_or((at, ""));
         // Like Docker, use plain HTTP for a registry on this machine.
-        let is_local = host.starts_with("localhost") || host.starts_with("127.");
-        let scheme = if is_local { "http" } else { "https" };
+        let scheme = if is_local(host) { "http" } else { "https" };
         let repository = [folder, name].join("/");
         let url = format!("{scheme}://{host}/v2/{}", repository.trim_start_matches('/'));
         // Tags cannot contain a plus, so Helm replaces it.
@@ -224,9 +224,11 @@ impl RegistryClient {
             let challenge = response.headers().get(WWW_AUTHENTICATE).and_then(|value| value.to_str().ok());
             if response.status() == StatusCode::UNAUTHORIZED
                 && self.token.is_none()
+                // The target of a redirect must not choose who gets the login.
+                && Url::parse(url).is_ok_and(|asked| asked.origin() == response.url().origin())
                 && let Some(challenge) = challenge.and_then(|text| text.strip_prefix("Bearer "))
             {
-                self.token = Some(self.token_for(challenge).await?);
+                self.token = Some(self.token_for(challenge, response.url()).await?);
                 continue;
             }
             match response.status() {
@@ -241,15 +243,18 @@ impl RegistryClient {
 
     /// Requests a token from the service that the registry names in its challenge:
     /// `realm="https://auth...",service="...",scope="..."`.
-    async fn token_for(&self, challenge: &str) -> Result<HeaderValue, String> {
+    async fn token_for(&self, challenge: &str, registry: &Url) -> Result<HeaderValue, String> {
         let fields = challenge.split("\",");
         let fields = fields.filter_map(|field| field.trim().trim_end_matches('"').split_once("=\""));
         let fields: Vec<(&str, &str)> = fields.collect();
         let realm = fields.iter().find(|(name, _)| *name == "realm").map(|(_, realm)| *realm);
         let query = fields.iter().filter(|(name, _)| matches!(*name, "service" | "scope"));
         let url = Url::parse_with_params(realm.unwrap_or_default(), query);
-        let mut request =
-            self.http.get(url.map_err(|_| "its source demands an unknown kind of sign-in".to_string())?);
+        let url = url.map_err(|_| "its source demands an unknown kind of sign-in")?;
+        if registry.scheme() == "https" && url.scheme() != "https" {
+            return Err("its source demands a sign-in without HTTPS".into());
+        }
+        let mut request = self.http.get(url);
         if let Some(login) = &self.login {
             request = request.header(AUTHORIZATION, login.clone());
         }
@@ -258,6 +263,12 @@ impl RegistryClient {
         let token = answer["token"].as_str().or(answer["access_token"].as_str());
         secret(&format!("Bearer {}", token.ok_or("cannot sign in: there is no token in the answer")?))
     }
+}
+
+/// Returns true if a host, with or without a port, is this machine.
+fn is_local(host: &str) -> bool {
+    let name = host.split(':').next().unwrap_or_default();
+    name == "localhost" || name.parse::<Ipv4Addr>().is_ok_and(|address| address.is_loopback())
 }
 
 /// Returns the address of a chart, and true if the chart is inside the repository.
@@ -299,6 +310,51 @@ fn check(archive: Vec<u8>, digest: &str) -> Result<Vec<u8>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+    /// Starts a server that answers each call with a status, headers and a body. `SELF` in the
+    /// answer is its own address. Returns this address, and the received calls.
+    async fn server(answer: String) -> (String, UnboundedReceiver<String>) {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        let answer = format!("HTTP/1.0 {}", answer.replace("SELF", &address));
+        let (calls, received) = unbounded_channel();
+        tokio::spawn(async move {
+            while let Ok((mut socket, _)) = listener.accept().await {
+                let mut bytes = [0; 4096];
+                let read = socket.read(&mut bytes).await.unwrap();
+                let _ = calls.send(String::from_utf8_lossy(&bytes[..read]).to_lowercase());
+                socket.write_all(answer.as_bytes()).await.unwrap();
+            }
+        });
+        (address, received)
+    }
+
+    #[tokio::test]
+    async fn other_hosts_get_neither_the_login_nor_the_token() {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let challenge = "401 No\r\nwww-authenticate: Bearer realm=\"SELF/token\"\r\n\r\n";
+        let (other, mut calls) = server(challenge.into()).await;
+        let index = format!("200 OK\r\n\r\nentries: {{web: [{{version: v1, urls: ['{other}/web.tgz']}}]}}");
+        let redirect = format!("302 Found\r\nlocation: {other}/index.yaml\r\n\r\n");
+        for (answer, token) in [(index, secret("Bearer t1").ok()), (redirect, None)] {
+            let (source, _) = server(answer).await;
+            let login = secret("Basic b3du").ok();
+            let mut client = RegistryClient { http: reqwest::Client::new(), login, token };
+            client.repository_chart(&source, "web", Some("v1")).await.unwrap_err();
+            assert!(!calls.is_empty());
+            while let Ok(call) = calls.try_recv() {
+                assert!(!call.contains("authorization"), "{call}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_registry_on_this_machine_gets_plain_http() {
+        assert!(is_local("localhost:5000") && is_local("127.0.0.1"));
+        assert!(!is_local("localhost.example.org") && !is_local("127.example.org:5000"));
+    }
 
     #[test]
     fn only_the_repository_itself_gets_its_login() {

@@ -12,9 +12,25 @@ use crate::objects::{Secrets, masked};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
+/// Returns YAML values as JSON, which `helm` reads in the same way each time. If the original has
+/// the keys `1` and `"1"`, `helm` chooses one at random, so a check could see the other value.
+pub async fn unambiguous(cluster: &Cluster, values: &str) -> Result<String, String> {
+    if values.is_empty() {
+        return Ok(String::new());
+    }
+    Ok(exact(&given_values(cluster, &[], values).await?))
+}
+
+/// Returns false if `helm` could take a template from the values of this revision, and give it to
+/// a chart that may read the cluster. `before` is the installed revision.
+pub fn is_harmless(chart: &HelmChart, before: &Release, revision: &Release) -> bool {
+    let is_unused = revision.version < before.version && revision.info.status == "superseded";
+    !chart.may_look_up || is_unused || !exact(&revision.config).contains("{{")
+}
+
 /// Fails if the requester's own templates could read stored secret values, or the cluster.
 /// Returns the names of the stored secrets that the chart gets.
-/// `set` are the options `--set` for `helm`, and `values` is the attached YAML.
+/// `set` are the options `--set` for `helm`, and `values` comes from [`unambiguous`].
 pub async fn protect_secrets(
     cluster: &Cluster,
     chart: &HelmChart,
@@ -32,6 +48,10 @@ pub async fn protect_secrets(
     let has_template = text.contains("{{");
     if has_template && chart.may_look_up {
         return Err("values cannot contain {{, because this chart may read Secrets of the cluster".into());
+    }
+    if !is_harmless(chart, before, before) {
+        let why = "the release has a value with {{, and this chart may read Secrets of the cluster";
+        return Err(format!("{why}; remove the value with plain Helm first"));
     }
     // If a chart prints a value without quotes, its next lines can move a secret to another field.
     let has_lines =

@@ -59,8 +59,7 @@ const NODE_CAPABILITIES: [&str; 7] =
 /// Returns the settings that let an object's pods take over their node.
 /// Examples: `hostPID`, `hostPath /`, `web: privileged`.
 pub fn node_access(object: &Value) -> Vec<String> {
-    let specs = ["/spec/jobTemplate/spec/template/spec", "/spec/template/spec", "/spec"];
-    let Some(pod) = specs.iter().find_map(|at| object.pointer(at)) else { return Vec::new() };
+    let Some(pod) = pod_spec(object) else { return Vec::new() };
     let shared = ["hostNetwork", "hostPID", "hostIPC"].into_iter().filter(|name| pod[*name] == true);
     // The spec of a PersistentVolume has the same fields as a volume of a pod.
     let volumes = items(&pod["volumes"]).chain([pod]);
@@ -80,6 +79,18 @@ pub fn node_access(object: &Value) -> Vec<String> {
         access.extend(powers.map(|power| format!("{}: {power}", text(container, "/name"))));
     }
     access
+}
+
+/// Returns the service account of an object's pods.
+pub fn service_account(object: &Value) -> &str {
+    // Kubernetes still accepts the deprecated field `serviceAccount`.
+    let named = |field: &str| pod_spec(object)?[field].as_str().filter(|name| !name.is_empty());
+    named("serviceAccountName").or_else(|| named("serviceAccount")).unwrap_or("default")
+}
+
+fn pod_spec(object: &Value) -> Option<&Value> {
+    let specs = ["/spec/jobTemplate/spec/template/spec", "/spec/template/spec", "/spec"];
+    specs.iter().find_map(|at| object.pointer(at))
 }
 
 pub fn controller(object: &Value) -> Option<&Value> {

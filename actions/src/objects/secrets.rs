@@ -1,15 +1,19 @@
 //! Finds copies of secrets. A Helm chart can write its values to any place, without their names.
 
 use super::mask::{Hidden, mask};
+use super::redact::redact;
 use crate::secret::HIDDEN;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use regex::Regex;
 use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use uuid::Uuid;
 
 /// Minimum length of a copy in bytes. Shorter secrets are often parts of other words.
 const MIN_SECRET_BYTES: usize = 6;
+/// Maximum number of cut copies from a request that are examined in one text.
+const MAX_EXAMINED: usize = 20;
 
 /// Fields of Kubernetes' own kinds that can contain any text.
 const TEXTS: [&str; 7] = ["data", "binaryData", "stringData", "annotations", "args", "command", "value"];
@@ -26,12 +30,14 @@ impl Secrets {
     /// Pass stored values before those of a request, because earlier values are hidden first.
     /// Otherwise a requester could hide only the beginning of a stored secret, and read the rest.
     pub fn of<'a>(values: impl IntoIterator<Item = &'a Value>) -> Secrets {
-        Secrets { patterns: values.into_iter().filter_map(pattern).collect() }
+        Secrets { patterns: values.into_iter().map(pattern).collect() }
     }
 
-    /// Hides all copies of the secrets in a text.
+    /// Hides all copies of the secrets in a text, and everything that [`redact`] hides.
+    /// Do not redact the text first, because that can cut a copy.
     pub fn hide(&self, text: &str) -> String {
-        self.replace(text, &mut |_| HIDDEN.into())
+        let whole = self.cut_in(text).iter().fold(text.to_string(), |text, copy| text.replace(copy, HIDDEN));
+        self.replace(&redact(&whole), &mut |_| HIDDEN.into())
     }
 
     /// Replaces each copy of a secret by the result of `hidden`.
@@ -42,17 +48,29 @@ impl Secrets {
     /// Returns true if the usual masks hide only a part of a copy in this text. The mask for URLs,
     /// for example, ends at an `@` in the password.
     pub(super) fn are_cut_in(&self, text: &str) -> bool {
-        let count = |text: &str| self.patterns.iter().map(|one| one.find_iter(text).count()).sum::<usize>();
-        let all = count(text);
-        if all == 0 {
-            return false;
+        !self.cut_in(text).is_empty()
+    }
+
+    fn cut_in<'a>(&self, text: &'a str) -> Vec<&'a str> {
+        let Some((stored, requested)) = self.patterns.split_first() else { return Vec::new() };
+        if !self.patterns.iter().any(|one| one.is_match(text)) {
+            return Vec::new();
         }
-        let (mut shown, mut hidden) = (Value::from(text), 0);
-        mask(&mut shown, &mut |secret| {
-            hidden += count(secret);
-            " ".into()
-        });
-        hidden + count(shown.as_str().unwrap_or_default()) < all
+        let (shown, hidden) = split_by_masks(text);
+        let is_cut = |copy: &&str| {
+            let whole = hidden.iter().chain([&shown]).map(|part| part.matches(*copy).count());
+            whole.sum::<usize>() < text.matches(*copy).count()
+        };
+        // A requester could guess another secret letter by letter, with values such as `//app:a`.
+        // So a copy from a request counts only if it takes exactly the place of a secret.
+        let takes_a_place = |copy: &&str| {
+            let word = Uuid::new_v4().simple().to_string();
+            split_by_masks(&text.replace(*copy, &word)).1.contains(&word)
+        };
+        let copies =
+            |one: &Regex| -> BTreeSet<&'a str> { one.find_iter(text).map(|copy| copy.as_str()).collect() };
+        let requested = requested.iter().flat_map(copies).filter(is_cut).take(MAX_EXAMINED);
+        copies(stored).into_iter().filter(is_cut).chain(requested.filter(takes_a_place)).collect()
     }
 
     /// Returns true if an object has a copy of a secret that no name or format marks as secret.
@@ -94,8 +112,18 @@ impl Secrets {
     }
 }
 
+/// Returns what the usual masks leave of a text, and the parts that they hide.
+fn split_by_masks(text: &str) -> (String, Vec<String>) {
+    let (mut shown, mut hidden) = (Value::from(text), Vec::new());
+    mask(&mut shown, &mut |secret| {
+        hidden.push(secret.to_string());
+        " ".into()
+    });
+    (shown.as_str().unwrap_or_default().into(), hidden)
+}
+
 /// Returns a pattern for the lines of each secret, and for each secret in base64.
-fn pattern(values: &Value) -> Option<Regex> {
+fn pattern(values: &Value) -> Regex {
     let mut texts = Vec::new();
     mask(&mut values.clone(), &mut |secret| {
         texts.extend(secret.lines().map(|line| line.trim().to_string()));
@@ -106,7 +134,7 @@ fn pattern(values: &Value) -> Option<Regex> {
     });
     texts.retain(|text| text.len() >= MIN_SECRET_BYTES);
     if texts.is_empty() {
-        return None;
+        return Regex::new(r"[^\s\S]").expect("a pattern that matches nothing");
     }
     // Prefer the longest, because one secret can begin with another.
     texts.sort_by_key(|text| Reverse(text.len()));
@@ -114,7 +142,7 @@ fn pattern(values: &Value) -> Option<Regex> {
     // Hide the rest of the word too, because a new password is often the old one plus a suffix.
     let pattern = Regex::new(&format!("(?:{})[A-Za-z0-9_-]*", escaped.join("|")));
     // If there are too many secrets for a pattern, each text counts as secret.
-    pattern.or_else(|_| Regex::new("(?s).+")).ok()
+    pattern.unwrap_or_else(|_| Regex::new("(?s).+").expect("a pattern that matches everything"))
 }
 
 /// Replaces the matches of the first pattern, and those of the other patterns between them.
@@ -179,6 +207,25 @@ mod tests {
     fn a_requester_cannot_uncover_the_rest_of_a_stored_secret() {
         let secrets = Secrets::of([&json!({"password": "sw0rdfish"}), &json!({"token": "login sw"})]);
         assert_eq!(secrets.hide("login sw0rdfish!"), "login (hidden)!");
+    }
+
+    #[test]
+    fn a_password_with_an_at_sign_is_hidden_whole_in_an_address() {
+        let (password, text) =
+            (json!({"password": "k7@Zq8/aB3"}), "cannot parse postgres://app:k7@Zq8/aB3@db");
+        for values in [[&password, &json!({"token": "//app: @"})], [&Value::Null, &password]] {
+            let secrets = Secrets::of(values);
+            assert!(secrets.are_cut_in(text));
+            assert_eq!(secrets.hide(text), "cannot parse postgres://app:(hidden)@db");
+        }
+    }
+
+    #[test]
+    fn a_requester_cannot_guess_a_password_letter_by_letter() {
+        for guess in ["//app:s", "//app:x", "h@db/orders"] {
+            let secrets = Secrets::of([&Value::Null, &json!({ "token": guess })]);
+            assert!(!secrets.are_cut_in("postgres://app:sw0rd!fish@db/orders"), "{guess}");
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Parses names of objects as people type them, such as `deploy/checkout`.
 
 use crate::cluster;
+use crate::shorten::excerpt;
 
 /// The kinds of workloads with a rollout.
 pub const WORKLOADS: [&str; 3] = ["Deployment", "StatefulSet", "DaemonSet"];
@@ -17,7 +18,7 @@ impl Named {
         if !cluster::is_dns_subdomain(name) {
             return Err(format!(
                 "'{}' is not a valid name for a {kind}: use a-z, 0-9, '-' and '.'",
-                shown(name)
+                excerpt(name)
             ));
         }
         Ok(Named { kind: kind.to_string(), name: name.to_string() })
@@ -35,10 +36,10 @@ pub fn parse_target(text: &str) -> Result<Named, String> {
 pub fn split_target(text: &str) -> Result<(&'static str, &str), String> {
     let Some((word, name)) = text.split_once('/') else {
         return Err(match cluster::by_word(text) {
-            Some(_) => format!("'{0}' needs a name: {0}/<name>", shown(text)),
+            Some(_) => format!("'{0}' needs a name: {0}/<name>", excerpt(text)),
             None => format!(
                 "'{}' needs its kind: deploy/{}",
-                shown(text),
+                excerpt(text),
                 if cluster::is_dns_subdomain(text) { text } else { "<name>" }
             ),
         });
@@ -48,13 +49,9 @@ pub fn split_target(text: &str) -> Result<(&'static str, &str), String> {
             .map_or("use deploy, sts, ds, pod, job or cj".to_string(), |known| {
                 format!("did you mean '{known}'?")
             });
-        return Err(format!("'{}' is not a known kind; {hint}", shown(word)));
+        return Err(format!("'{}' is not a known kind; {hint}", excerpt(word)));
     };
     Ok((kind.kind, name))
-}
-
-fn shown(text: &str) -> String {
-    text.chars().take(80).flat_map(char::escape_debug).collect()
 }
 
 /// Fails if a kind is not in the list of accepted kinds.

@@ -5,6 +5,7 @@
 use super::types::Who;
 use super::vocabulary::{ChangeVariables, ONLY_FOR_CHANGES, VARIABLES, Variables, WEEKDAYS};
 use crate::catalogue::catalogue;
+use crate::shorten::cut;
 use cel::common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, SelectExpr, SourceInfo, operators};
 use cel::common::types::CelBool;
 use cel::{Context, Env, ExecutionError, IdedExpr, Value};
@@ -365,11 +366,7 @@ pub(super) fn brief(error: &cel::ExecutionError) -> String {
 }
 
 pub(super) fn clip(text: &str) -> String {
-    let line = text.split('\n').next().unwrap_or_default();
-    match line.char_indices().nth(160) {
-        Some((at, _)) => format!("{}...", &line[..at]),
-        None => line.to_string(),
-    }
+    cut(text.split('\n').next().unwrap_or_default(), 160)
 }
 
 /// A sample request. Its values are used to find type errors in conditions.

@@ -18,8 +18,6 @@ use ledger::{
 
 /// The rule name in refusals for which no rule matched.
 pub const DEFAULT_RULE: &str = "default";
-/// The text of a refusal because a reason (`--why`) is missing.
-pub const NEEDS_WHY: &str = "This needs a reason: add --why \"...\".";
 
 impl Policy {
     /// Decides about the change of one object.
@@ -293,7 +291,7 @@ impl Policy {
         let is_preview = asked.ask.dry_run && asked.ask.actor.kind() != "agent";
         if rule.needs_why && !is_preview && !has_why(asked.ask) {
             evaluation.note(format!("rule \"{name}\": needs a reason, and none was given"));
-            return Decision::Refuse { rule: name, reason: NEEDS_WHY.to_string() };
+            return Decision::missing_why(name);
         }
         match &rule.then {
             Then::Allow => Decision::Allow { rule: name },

@@ -2,7 +2,6 @@
 //! The policy decides about each object, and the strictest decision counts.
 
 use super::compiled::Policy;
-use super::decide::NEEDS_WHY;
 use super::types::{Explained, Facts, RequestFacts};
 use ledger::Decision;
 
@@ -12,9 +11,9 @@ impl Policy {
         let decided = asks.iter().map(|ask| {
             let mut explained =
                 self.decide_one(Facts { asked: RequestFacts { ask, ..facts.asked }, ..facts });
-            if let Decision::Refuse { reason, .. } = &mut explained.decision
-                && asks.len() > 1
-                && reason != NEEDS_WHY
+            if asks.len() > 1
+                && !explained.decision.needs_why()
+                && let Decision::Refuse { reason, .. } = &mut explained.decision
             {
                 *reason = format!("{} {}: {reason}", ask.target.kind, ask.target.name);
             }

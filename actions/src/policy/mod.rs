@@ -30,8 +30,8 @@ pub use calendar::FreezeWindow;
 pub(crate) use check::which;
 pub use compiled::Policy;
 pub use compliance::Compliance;
+pub use decide::DEFAULT_RULE;
 pub(crate) use decide::refused_by;
-pub use decide::{DEFAULT_RULE, NEEDS_WHY};
 pub use handle::PolicyHandle;
 pub use planned::PlannedStart;
 pub use types::{

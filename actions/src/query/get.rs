@@ -7,6 +7,7 @@ use crate::cluster;
 use crate::cluster::{Cluster, Right, is_dns_label, is_dns_subdomain, may_read_all};
 use crate::json::items;
 use crate::policy::Scope;
+use crate::shorten::excerpt;
 use futures::future::BoxFuture;
 use ledger::ObjectRef;
 use serde_json::Value;
@@ -147,11 +148,7 @@ pub async fn what(cluster: &Cluster, word: &str) -> Result<What> {
     }
     let unknown = || {
         let hint = cluster::nearest(word).map_or(String::new(), |known| format!("; did you mean '{known}'?"));
-        QueryError::Invalid(format!(
-            "'{}' is not a kind that {} has{hint}",
-            word.chars().take(80).flat_map(char::escape_debug).collect::<String>(),
-            cluster.name()
-        ))
+        QueryError::Invalid(format!("'{}' is not a kind that {} has{hint}", excerpt(word), cluster.name()))
     };
     let (plain, group) = word.split_once('.').map_or((word, None), |(plain, group)| (plain, Some(group)));
     if !is_dns_label(&plain.to_ascii_lowercase()) {

@@ -10,7 +10,7 @@ use super::{Precondition, Runbook, Statement, change};
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, chosen, counted};
 use crate::cluster::{ClusterError, Verb};
 use crate::objects::text;
-use crate::words::cut;
+use crate::shorten::cut;
 use futures::future::BoxFuture;
 use ledger::{
     Blast, Condition, Flow, Formula, ObjectRef, Plan, Step, Target, UndoWhen, Verify, has_placeholder,

@@ -101,7 +101,7 @@ pub(super) async fn execute(runner: &Runner, hold: &RunLease, claim: &Claim) -> 
         }
         Err(error) if claim.run.attempt <= ATTEMPTS_WITHOUT_CLUSTER => {
             tracing::warn!(%error, "leaving the run to a replica that knows its cluster");
-            return Exit::Lost;
+            return Exit::Left;
         }
         Err(error) => {
             let next = "Add the cluster to the configuration again, or check it by hand.";

@@ -68,7 +68,7 @@ impl Attempt<'_> {
             };
             // An error can contain values of the release.
             let values = [newest.as_ref().map(|(_, content)| &content.config), Some(&chart["values"])];
-            let hide = |why: String| Secrets::of(values.into_iter().flatten()).hide(&why);
+            let hide = |why: String| helm::for_people(&why, &Secrets::of(values.into_iter().flatten()));
             let stays = match chart["definitions"].as_str().unwrap_or_default().trim() {
                 "" => "",
                 _ => ". The CustomResourceDefinitions of the chart may remain",

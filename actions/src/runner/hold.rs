@@ -3,7 +3,7 @@
 use ledger::{Actor, Claim, Ended, Fence, Ledger, LedgerError};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, RwLock, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -20,6 +20,8 @@ pub(super) enum Exit {
     Postponed,
     /// This process stops, and must return the run to the queue.
     Stopping,
+    /// This replica cannot execute the run. Another one claims it when the lease expires.
+    Left,
     /// Another worker may hold the run. This worker must not change or write anything more.
     Lost,
     /// The database returned an error that a retry does not solve.
@@ -37,6 +39,8 @@ pub(super) struct RunLease {
     stop: CancellationToken,
     /// Triggers an early heartbeat, because somebody may have cancelled the run.
     poke: Notify,
+    /// Each write to the database holds a shared lock, so that the heartbeat can wait for it.
+    writes: RwLock<()>,
     /// The run's concurrency permit. The run releases it while it waits.
     turn: Mutex<Option<OwnedSemaphorePermit>>,
 }
@@ -59,6 +63,7 @@ impl RunLease {
             cancel: watch::Sender::new(claim.request.cancel.clone()),
             stop,
             poke: Notify::new(),
+            writes: RwLock::new(()),
             turn: Mutex::new(Some(turn)),
         }
     }
@@ -96,7 +101,14 @@ impl RunLease {
                         tracing::warn!(%error, "cannot keep the lease; trying again");
                         sleep(delays.next()).await;
                     }
-                    Ok(Err(error)) => return exit(error),
+                    Ok(Err(error)) => {
+                        // This worker's own write may just have ended the run or returned it to the
+                        // queue. Allow no more changes, but let that write report its result.
+                        let until = self.ours_until();
+                        *self.ours_until.lock().unwrap_or_else(PoisonError::into_inner) = sent;
+                        let _ = timeout_at(until, self.writes.write()).await;
+                        return exit(error);
+                    }
                     Err(_) => return Exit::Lost,
                 }
             }
@@ -141,6 +153,7 @@ impl RunLease {
     where
         F: Future<Output = Result<T, LedgerError>>,
     {
+        let _writing = self.writes.read().await;
         let mut delays = Pace::new(Duration::from_millis(20), Duration::from_millis(500));
         loop {
             match write().await {
@@ -184,5 +197,36 @@ impl Pace {
         let wait = self.next.min(self.most);
         self.next = (self.next * 3 / 2).min(self.most);
         wait
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ledger::{Related, testing};
+    use std::sync::Arc;
+    use tokio::sync::Semaphore;
+
+    #[tokio::test]
+    async fn a_worker_that_returns_its_run_during_a_heartbeat_has_not_lost_it() {
+        let (ledger, _) = testing::fresh("own_last_write").await;
+        let (request, plan) = (testing::request("checkout", testing::allow()), testing::plan("checkout"));
+        ledger.submit(&request, &plan, &[], &Related::Nothing).await.unwrap();
+        let lease = Duration::from_secs(600);
+        let claims = ledger.claim_runs("worker", lease, 1, testing::NOW).await.unwrap();
+        let turn = Arc::new(Semaphore::new(1)).acquire_owned().await.unwrap();
+        let stop = CancellationToken::new();
+        let hold = RunLease::new(ledger.clone(), &claims[0], lease, Instant::now(), turn, stop);
+        let write = hold.write(|| async {
+            let released = ledger.release_run(hold.fence()).await;
+            hold.poke();
+            testing::eventually("a refused heartbeat", async || hold.ours().is_err()).await;
+            released
+        });
+        tokio::select! {
+            biased;
+            exit = hold.keep() => panic!("the heartbeat interrupted the write: {exit:?}"),
+            written = write => written.unwrap(),
+        }
     }
 }

@@ -113,6 +113,7 @@ impl Runner {
                 Exit::Ended(ended) => tracing::info!(duration_ms, ?ended, "the run ended"),
                 Exit::Postponed => tracing::info!(duration_ms, "the run waits"),
                 Exit::Replanned => tracing::info!(duration_ms, "the cluster has changed; the request has a new plan"),
+                Exit::Left => tracing::info!(duration_ms, "left the run to another replica"),
                 Exit::Lost => tracing::warn!(duration_ms, "another worker may hold the run; stopped working on it"),
                 Exit::Broken(error) => tracing::error!(%error, "cannot continue the run; another attempt follows when its lease expires"),
                 Exit::Stopping => match self.ledger.release_run(&claim.fence).await {

@@ -64,7 +64,7 @@ impl Attempt<'_> {
                 }
                 Ok(Recheck::Newer) => {
                     tracing::warn!("a newer version of Petrel knows this action; leaving the run to it");
-                    return Err(Exit::Lost);
+                    return Err(Exit::Left);
                 }
                 Err(PlanError::Cluster(error)) if is_transient(&error) => error.to_string(),
                 Err(PlanError::Busy(why)) => why,

@@ -109,6 +109,27 @@ async fn pods_that_can_take_over_their_node_are_a_high_risk() {
 }
 
 #[tokio::test]
+async fn another_service_account_and_weaker_pod_security_are_a_high_risk() {
+    let env = Environment::new("runner_apply_powers").await;
+    let mut web = deployment("web", 1, "shop/app:1");
+    web["spec"]["template"]["spec"]["serviceAccountName"] = "admin".into();
+    let namespace = |level: &str| {
+        let metadata = json!({"name": "tools", "labels": {"pod-security.kubernetes.io/enforce": level}});
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
+    };
+    env.practice.apply(namespace("restricted"));
+    for (object, warning) in [
+        (web, "Deployment web gets the rights of the service account admin"),
+        (namespace("baseline"), "Namespace tools lowers its Pod Security level to baseline"),
+    ] {
+        let submitted = apply(&env, &[object]).await;
+        let Submitted::Request { request, .. } = submitted else { panic!("{submitted:?}") };
+        assert_eq!(request.plan.risk, Risk::High, "{warning}");
+        assert_eq!(request.plan.blast.notes, [warning]);
+    }
+}
+
+#[tokio::test]
 async fn if_a_rollout_fails_new_objects_are_deleted_and_others_are_restored() {
     let env = Environment::new("runner_apply_undo").await;
     env.deployment("checkout", 1).await;

@@ -140,7 +140,8 @@ async fn the_hooks_of_an_undo_have_only_the_rights_of_the_requester() {
 async fn templates_of_the_requester_get_no_stored_secrets() {
     let Some(helm) = Helm::new("charts_templates").await else { return };
     let _runner = helm.env.runner("w1").await;
-    let trusted = LEVEL.replace("info", "{{ tpl .Values.image . | quote }}");
+    let trusted = LEVEL.replace("info", "{{ tpl (toString .Values.image) . | quote }}")
+        + r#"{{ if eq (toString .Values.replicas) "many" }}{{ fail "too many" }}{{ end }}"#;
     let address = format!("http://127.0.0.1:{}/repo", source(helm.package("1.0.0", &trusted).await).await);
     let allow = |lookup: bool| {
         let source = toml::from_str(&format!("name = 'repo'\nurl = '{address}'\nlookup = {lookup}"));
@@ -166,10 +167,35 @@ async fn templates_of_the_requester_get_no_stored_secrets() {
     }
     // `MFRGG===` is `abc` in base32.
     assert!(refusal(&uploaded, "db: {password: abc}").await.contains("MFRGG==="));
+    // Helm chooses one of these two keys at random. The check and the chart must see the same.
+    // Both values fail, so that nothing is requested.
+    let trap = format!("image: {{'1': '{steal}', 1: plain}}\nreplicas: many");
+    for _ in 0..12 {
+        let why = refusal("repo/web", &trap).await;
+        assert!(!why.contains("ON3TA4TE"), "the secret in base32: {why}");
+    }
     allow(true);
     assert!(refusal("repo/web", &escaped).await.contains("may read Secrets of the cluster"));
     let plain = upgrade(&helm.env, "repo/web", "image: debug").await;
-    assert!(matches!(plain, Submitted::Request { .. }), "{plain:?}");
+    let Submitted::Request { request, .. } = plain else { panic!("{plain:?}") };
+    helm.env.ends(request.id, RequestState::Succeeded).await;
+
+    // A template can also wait in the stored values, until a chart may read the cluster.
+    allow(false);
+    let stored = upgrade(&helm.env, "repo/web", "{image: '{{ 1 }}', db: {password: abc}}").await;
+    let Submitted::Request { request, .. } = stored else { panic!("{stored:?}") };
+    helm.env.ends(request.id, RequestState::Succeeded).await;
+    allow(true);
+    assert!(refusal("repo/web", "replicas: 2").await.contains("the release has a value with {{"));
+}
+
+#[tokio::test]
+async fn helm_removes_no_text_from_an_approved_manifest() {
+    let Some(helm) = Helm::new("charts_no_value").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", &LEVEL.replace("info", r#""in\x3cno value>fo""#)).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    assert_eq!(level(&helm.env), Some("in<no value>fo".into()));
 }
 
 #[tokio::test]

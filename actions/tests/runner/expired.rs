@@ -3,15 +3,19 @@
 
 use super::environment::Environment;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{APPROVAL_LASTS_S, Claim, Phase, Request, RequestState, Shown};
+use ledger::{APPROVAL_LASTS_S, Claim, Phase, Plan, Request, RequestState, Shown};
 use serde_json::json;
 use std::time::Duration;
 
 /// Creates a run that a crashed worker has claimed. Its approval expired this long ago.
 async fn claimed(env: &Environment, ago: SignedDuration) -> Claim {
+    claimed_with(env, ago, |_| {}).await
+}
+
+async fn claimed_with(env: &Environment, ago: SignedDuration, tweak: impl FnOnce(&mut Plan)) -> Claim {
     env.deployment("checkout", 2).await;
     let Request { id, ask, plan, digest, decision, policy, .. } =
-        env.planned("scale deploy/checkout 4", |_| {}).await;
+        env.planned("scale deploy/checkout 4", tweak).await;
     let asked = Timestamp::now() - ago - SignedDuration::from_secs(APPROVAL_LASTS_S);
     env.submit(&Request::new(id, ask, Shown { plan, digest }, decision, policy, asked)).await;
     let soon = asked + SignedDuration::from_secs(1);
@@ -62,4 +66,19 @@ async fn another_worker_completes_a_first_change_that_began_just_in_time() {
     let _runner = env.runner("w2").await;
     assert_eq!(env.end(claim.request.id).await.0, RequestState::Succeeded);
     assert_eq!(env.replicas("checkout"), 4);
+}
+
+/// The success of such a plan is the proof that lets a pipeline continue.
+#[tokio::test]
+async fn a_plan_without_steps_does_not_succeed_after_its_approval_has_expired() {
+    let env = Environment::new("runner_expired_result").await;
+    let without_steps = |plan: &mut Plan| {
+        plan.steps.clear();
+        plan.undo.clear();
+        plan.verify.conditions.clear();
+    };
+    let claim = claimed_with(&env, SignedDuration::from_mins(2), without_steps).await;
+    let _runner = env.runner("w2").await;
+    let note = env.ends(claim.request.id, RequestState::Failed).await;
+    assert!(note.contains("its approval expired"), "{note}");
 }

@@ -39,6 +39,16 @@ pub struct Guard {
     pub votes: Option<u32>,
 }
 
+/// A part of a card that needs an extra permission: [`Guard::log`], [`Guard::fix`] or
+/// [`Guard::past`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum GuardedPart {
+    Log,
+    Fix,
+    Past,
+}
+
 impl From<Access> for Guard {
     fn from(access: Access) -> Guard {
         Guard { needs: vec![access], ..Guard::default() }
@@ -90,12 +100,15 @@ impl Guard {
         all
     }
 
+    /// Returns the extra permissions, each with the part of the card that needs it.
+    pub fn parts(&self) -> impl Iterator<Item = (GuardedPart, &Access)> {
+        let log = self.log.iter().map(|access| (GuardedPart::Log, access));
+        let fix = self.fix.iter().map(|access| (GuardedPart::Fix, access));
+        log.chain(fix).chain(self.past.iter().map(|access| (GuardedPart::Past, access)))
+    }
+
     pub fn is_open(&self) -> bool {
-        self.needs.is_empty()
-            && self.log.is_none()
-            && self.fix.is_none()
-            && self.past.is_empty()
-            && !self.everything
+        self.needs.is_empty() && self.parts().next().is_none() && !self.everything
     }
 }
 

@@ -7,11 +7,11 @@ pub mod inventory;
 pub mod needs;
 mod objectives;
 
-pub use guard::Guard;
+pub use guard::{Guard, GuardedPart};
 
 use crate::{
     app::App,
-    cards::{Button, ButtonAction, Card, PAST, draw},
+    cards::{Button, ButtonAction, Card},
     config::Room,
 };
 use actions::{
@@ -144,8 +144,7 @@ impl App {
     /// Whether everybody in a room may read a whole answer. If not, Petrel sends the answer only to
     /// the person who asked.
     pub fn is_for_room(&self, place: &Place, guard: &Guard, now: Timestamp) -> bool {
-        let mut parts = guard.log.iter().chain(&guard.fix).chain(&guard.past);
-        parts.all(|access| self.room_may_read(place, &access.clone().into(), now))
+        guard.parts().all(|(_, access)| self.room_may_read(place, &access.clone().into(), now))
             && self.room_may_read(place, guard, now)
     }
 
@@ -367,20 +366,10 @@ pub fn with_allowed_buttons(room: &Room, mut card: Card) -> Card {
 
 /// Removes the log lines, the fix and the earlier changes if the reader lacks the permission for
 /// them.
-fn readable_parts(mut card: Card, may: impl Fn(&Access) -> bool) -> Card {
-    if card.guard.log.as_ref().is_some_and(|access| !may(access)) {
-        card.code = None;
-        card.fields.retain(|(label, _)| label != draw::LOG_OF);
-        card.buttons.retain(|button| button.id != "logs");
-    }
-    if card.guard.fix.as_ref().is_some_and(|access| !may(access)) {
-        card.fields.retain(|(label, _)| !draw::FIX.contains(&label.as_str()));
-    }
-    if !card.guard.past.iter().all(&may) {
-        card.fields.retain(|(label, _)| !PAST.contains(&label.as_str()));
-        card.buttons.retain(|button| !["rollback", "last-fix"].contains(&button.id.as_str()));
-    }
-    card
+fn readable_parts(card: Card, may: impl Fn(&Access) -> bool) -> Card {
+    let refused = card.guard.parts().filter(|&(_, access)| !may(access));
+    let hidden: Vec<GuardedPart> = refused.map(|(part, _)| part).collect();
+    hidden.into_iter().fold(card, Card::without)
 }
 
 fn title_and_link(card: Card) -> Card {
@@ -401,7 +390,7 @@ pub fn only_for_you(card: Card) -> Card {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cards::{Code, Tone};
+    use crate::cards::{Code, FIX, LOG_OF, Tone};
 
     #[test]
     fn a_page_collects_visible_rows_from_several_batches() {
@@ -430,14 +419,13 @@ mod tests {
             |query: &str| Access { query: query.into(), cluster: "prod".into(), scope: Scope::Cluster };
         let (log, fix, past) = (Some(access("logs")), Some(access("describe")), vec![access("events")]);
         let guard = Guard { log, fix, past, ..Guard::default() };
-        let [fix, reason] = draw::FIX;
-        let fields =
-            [draw::LOG_OF, fix, reason, "Severity"].map(|label| (label.to_string(), "x".to_string()));
+        let [fix, reason] = FIX;
+        let fields = [LOG_OF, fix, reason, "Severity"].map(|label| (label.to_string(), "x".to_string()));
         let code = Some(Code { language: "text".into(), text: "a line".into() });
-        let buttons = vec![Button::new("last-fix", "Show last restart", "plain")];
+        let buttons = vec![Button { part: Some(GuardedPart::Past), ..Button::new("any", "Show", "plain") }];
         let card = Card { guard, code, buttons, fields: fields.to_vec(), ..Card::titled(Tone::Bad, "Sick") };
         for (allowed, shown, has_code) in [
-            ("logs", vec![draw::LOG_OF, "Severity"], true),
+            ("logs", vec![LOG_OF, "Severity"], true),
             ("describe", vec![fix, reason, "Severity"], false),
             ("", vec!["Severity"], false),
         ] {

@@ -1,5 +1,5 @@
-//! Selects the error budgets that a person may see. The policy must let them `describe` the workload.
-//! In clusters with impersonation, their own Kubernetes permissions must allow it too.
+//! Selects the error budgets that a person may see. The policy must let them `describe` the
+//! workload. In clusters with impersonation, their own Kubernetes permissions must allow it too.
 
 use crate::app::App;
 use actions::policy::{Access, Who};

@@ -3,7 +3,7 @@
 //! [`pieces`]).
 
 use super::visible;
-use crate::access::guard::Guard;
+use crate::access::guard::{Guard, GuardedPart};
 use serde::{Deserialize, Serialize};
 use std::iter;
 
@@ -123,6 +123,9 @@ pub struct Button {
     /// The console page that a click opens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<String>,
+    /// Readers see the button only if they may read this part of the card.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part: Option<GuardedPart>,
 }
 
 /// What a button without a command or a link does.
@@ -179,6 +182,7 @@ impl Button {
             wants_typed: None,
             line: None,
             link: None,
+            part: None,
         }
     }
 
@@ -256,6 +260,22 @@ impl Card {
         }
     }
 
+    /// Removes everything that belongs to a part. Stored cards keep their labels: if you rename a
+    /// label, list the old one here too.
+    pub fn without(mut self, part: GuardedPart) -> Card {
+        let labels: &[&str] = match part {
+            GuardedPart::Log => &[LOG_OF],
+            GuardedPart::Fix => &FIX,
+            GuardedPart::Past => &PAST,
+        };
+        self.fields.retain(|(label, _)| !labels.contains(&label.as_str()));
+        self.buttons.retain(|button| button.part != Some(part));
+        if part == GuardedPart::Log {
+            self.code = None;
+        }
+        self
+    }
+
     /// Whether an interface may show the card as one line: nobody needs to act on it, or it has
     /// only a title and a link.
     pub fn is_line(&self) -> bool {
@@ -294,6 +314,10 @@ pub const POINTS: [&str; 8] =
 /// Labels of the fields that list changes before an incident, changes since its start, and fixes
 /// that helped in similar incidents.
 pub const PAST: [&str; 3] = ["Changed shortly before", "Changed since", "Helped before"];
+/// Label of the field that names the pod of the shown log lines.
+pub const LOG_OF: &str = "Log of";
+/// Labels of the requested fix, and of the reason why no further fix follows.
+pub const FIX: [&str; 2] = ["Fix", "Reason"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Piece<'a> {

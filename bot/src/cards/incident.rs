@@ -1,10 +1,10 @@
 //! Reads an incident from the ledger and draws its card.
 
 use crate::{
-    access::guard,
+    access::{GuardedPart, guard},
     app::App,
     cards::{
-        card::{Button, Card, PAST},
+        card::{Button, Card, FIX, PAST},
         draw, objective, picture, request,
     },
     timeline::{self, Moment, TimelineSubject},
@@ -77,20 +77,16 @@ fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: 
         && is_open
     {
         let policy = app.policy.current();
+        let may_fix = |action: &str| has_no_rule && policy.enables_action(action);
         let usual = [
-            (
-                "rollback",
-                "Roll back",
-                "primary",
-                has_no_rule && can_go_back && policy.enables_action("rollback"),
-            ),
-            ("restart", "Restart", "plain", has_no_rule && policy.enables_action("restart")),
-            ("logs", "Show logs", "plain", true),
+            ("rollback", "Roll back", "primary", Some(GuardedPart::Past), can_go_back && may_fix("rollback")),
+            ("restart", "Restart", "plain", None, may_fix("restart")),
+            ("logs", "Show logs", "plain", Some(GuardedPart::Log), true),
         ];
         let fitting = usual.into_iter().filter(|(.., fits)| *fits);
-        buttons.extend(fitting.map(|(command, label, style, _)| {
+        buttons.extend(fitting.map(|(command, label, style, part, _)| {
             let line = format!("{command} {}/{name} -n {namespace} -c {cluster}", kind.to_lowercase());
-            Button { line: Some(line), ..Button::new(command, label, style) }
+            Button { line: Some(line), part, ..Button::new(command, label, style) }
         }));
     }
     if app.config.investigate.is_some() && is_open {
@@ -140,7 +136,7 @@ fn last_fix(helped: &Helped, other: Option<&Target>) -> Button {
         None => format!("Show last {}", helped.action),
     };
     let link = Some(format!("/requests/{}", helped.last.0));
-    Button { link, ..Button::new("last-fix", &label, "plain") }
+    Button { link, part: Some(GuardedPart::Past), ..Button::new("last-fix", &label, "plain") }
 }
 
 /// Puts the incident below the request that may heal it. After the request has ended, returns only
@@ -150,7 +146,7 @@ fn below(mut incident: Card, request: Card) -> Card {
     if request.finished {
         return incident;
     }
-    incident.fields.retain(|field| !draw::FIX.contains(&field.0.as_str()) && !request.fields.contains(field));
+    incident.fields.retain(|field| !FIX.contains(&field.0.as_str()) && !request.fields.contains(field));
     Card { incident: Some(Box::new(incident)), ..request }
 }
 
@@ -224,6 +220,7 @@ mod tests {
         assert!(can_apply(&fix("restart"), Some(&cart), false));
         assert_eq!(last_fix(&fix("rollback"), Some(&cart)).label, "Show rollback of cart");
         assert_eq!(last_fix(&fix("rollback"), None).label, "Show last rollback");
+        assert_eq!(last_fix(&fix("rollback"), None).part, Some(GuardedPart::Past));
     }
 
     #[test]

@@ -14,6 +14,6 @@ pub mod visible;
 
 pub use button_token::{ButtonToken, InvalidButtonToken};
 pub use card::{
-    Button, ButtonAction, Card, ClusterBadge, Code, PAST, Picture, Piece, StepLine, Table, Tone, pieces,
-    quoted,
+    Button, ButtonAction, Card, ClusterBadge, Code, FIX, LOG_OF, PAST, Picture, Piece, StepLine, Table, Tone,
+    pieces, quoted,
 };

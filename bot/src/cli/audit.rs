@@ -121,6 +121,12 @@ fn report(found: &AuditResult, checkpoints: &[Checkpoint], keyed: bool) {
         0 => {}
         n => println!("{n} not sealed yet: {}", list(&found.unsealed, n)),
     }
+    if found.old_unsigned > 0 {
+        println!(
+            "requests that may be older than signed steps and successes, and have unsigned ones: {}",
+            found.old_unsigned
+        );
+    }
     if found.faults_total == 0 {
         println!("no changes found");
         return;

@@ -3,7 +3,7 @@
 
 use super::{configured::Configured, output::print, rules};
 use crate::database;
-use actions::cluster::Clusters;
+use actions::{cluster::Clusters, shorten};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use heal::event::Event;
@@ -240,10 +240,7 @@ async fn answer(clusters: &Clusters, condition: &Condition, event: &Event, at: T
 fn line(when: &str, place: &str, what: &str, then: &str, now: &str) -> String {
     let cut = |text: &str, width: usize| {
         let plain: String = text.chars().filter(|c| !c.is_control()).collect();
-        if plain.chars().count() <= width {
-            return plain;
-        }
-        plain.chars().take(width - 1).chain(['…']).collect()
+        shorten::cut(&plain, width)
     };
     let text = format!(
         "{:<11}  {:<36}  {:<24}  {:<34}  {}",

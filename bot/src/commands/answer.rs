@@ -3,7 +3,8 @@
 use super::{
     calendar, clusters, cost, decide, drift, find,
     grammar::{
-        AskLine, Line, OwnCommand, OwnLine, QueryLine, attached, command_help, ignored, parse, send_instead,
+        AskLine, OwnCommand, OwnLine, ParsedCommand, QueryLine, attached, command_help, ignored, parse,
+        send_instead,
     },
     incidents, inspect,
     line::{access_of, ask_from_person, command_in, context, not_here},
@@ -18,17 +19,12 @@ use crate::{
     cards::{Card, Tone, draw, picture},
 };
 use actions::{
-    cluster::ClusterError,
-    gate::Submitted,
-    identity,
-    policy::{Access, NEEDS_WHY},
-    query::QueryError,
-    secret::hide_typed,
+    cluster::ClusterError, gate::Submitted, identity, policy::Access, query::QueryError, secret::hide_typed,
     trace,
 };
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use ledger::{Actor, LedgerError, Place, Refusal, Related, RequestId, RunChoice, Verdict};
+use ledger::{Actor, LedgerError, Place, Related, RequestId, RunChoice, Verdict};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use tracing::{Instrument, debug_span};
@@ -121,15 +117,15 @@ async fn answer(
         return Ok(Reply::private(refused));
     }
     match parsed {
-        Line::Ask(parsed) => submit_change(app, id, &caller, parsed, line, file.is_some()).await,
-        Line::Query(parsed) => {
+        ParsedCommand::Ask(parsed) => submit_change(app, id, &caller, parsed, line, file.is_some()).await,
+        ParsedCommand::Query(parsed) => {
             let mut reply = query(app, &caller, parsed).await?;
             if let (Reply::Public(card), Some(note)) = (&mut reply, ignored(line)) {
                 card.text = Some(card.text.take().map_or(note.clone(), |text| format!("{note}\n{text}")));
             }
             Ok(reply)
         }
-        Line::Own(line) => run_built_in(app, &caller, line).await,
+        ParsedCommand::Own(line) => run_built_in(app, &caller, line).await,
     }
 }
 
@@ -205,10 +201,7 @@ async fn submit_change(
         Ok(ask) => ask,
         Err(refusal) => return Ok(Reply::Refused(refusal)),
     };
-    if ask.action == "external"
-        && ask.parameters["callback"].as_str().is_some_and(|to| app.config.callbacks.allowed(to).is_none())
-    {
-        let why = "callback: this address is not in [approvals] callbacks of petrel.toml";
+    if let Err(why) = app.config.callbacks.check(&ask) {
         return Ok(Reply::private_error(Card::titled(Tone::Bad, why)));
     }
     match app.gate.submit(ask, &Related::Line(id), caller.now).await? {
@@ -232,9 +225,7 @@ async fn submit_change(
             Ok(suggested.map_or_else(|| Reply::public_error(card), Reply::private_error))
         }
         // In a chat, offer a button that asks for the missing reason.
-        Submitted::Refused(Refusal::Policy { reason })
-            if reason == NEEDS_WHY && caller.place.is_some() && !has_file =>
-        {
+        Submitted::Refused(refusal) if refusal.needs_why() && caller.place.is_some() && !has_file => {
             let (text, buttons) = (format!("`{canonical}`"), vec![send_instead(text.into(), true)]);
             Ok(Reply::private_error(Card {
                 text: Some(text),

@@ -8,7 +8,7 @@ use super::undo;
 use crate::app::App;
 use actions::gate::Ballot;
 use jiff::Timestamp;
-use ledger::{Actor, Decided, Digest, LedgerError, Refusal, RequestId, RequestState, RunChoice, Verdict};
+use ledger::{Actor, Decided, Digest, LedgerError, RequestId, RunChoice, Verdict};
 
 /// Handles `approve <ID>` and `deny <ID>`.
 pub async fn typed_vote(app: &App, caller: &Caller, line: &OwnLine, verdict: Verdict) -> CommandResult {
@@ -37,9 +37,9 @@ pub async fn typed_answer(app: &App, caller: &Caller, line: &OwnLine, choice: Ru
     if choice == RunChoice::Undo
         && matches!(reply, Reply::Refused(_))
         && let Some(view) = app.view_for(&caller.who, request, caller.now).await?
-        && view.request.state == RequestState::Succeeded
+        && view.request.state.is_final()
     {
-        return Err(Refusal::Policy { reason: undo::advice(&view.request) }.into());
+        return Ok(Reply::private_error(undo::advice(&view.request)));
     }
     Ok(reply)
 }

@@ -1,7 +1,7 @@
 //! The command `drift` lists objects that differ from their last approved version. People can
 //! accept the difference or restore the approved version.
 
-use super::grammar::{CLUSTER, Line, NAMESPACE, OwnLine, command_help, parse};
+use super::grammar::{CLUSTER, NAMESPACE, OwnLine, ParsedCommand, command_help, parse};
 use super::line::{ask_from_machine, context, target};
 use super::reply::{Caller, CommandResult, Reply, Stop};
 use super::versions::may_read;
@@ -138,7 +138,7 @@ pub async fn typed_accept(app: &App, caller: &Caller, line: &OwnLine) -> Command
 /// The effect of a button on the card of a changed object.
 pub enum Clicked {
     /// The button stands for this command.
-    Line(String),
+    Command(String),
     Answered(Reply),
 }
 
@@ -153,7 +153,7 @@ pub async fn click(
     let filter = DriftFilter { clusters: app.clusters.names(), namespace: None, object: Some(object.0) };
     let found = readable(app, caller, &filter).await?;
     match found.iter().find(|drift| seen(drift).to_string() == digest) {
-        Some(drift) if action == ButtonAction::Restore => Ok(Clicked::Line(restore(drift))),
+        Some(drift) if action == ButtonAction::Restore => Ok(Clicked::Command(restore(drift))),
         Some(drift) => accept(app, caller, drift).await.map(Clicked::Answered),
         None => Ok(Clicked::Answered(Reply::private_error(Card {
             text: Some("`drift` shows the current differences.".into()),
@@ -170,7 +170,7 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
     }
     let clusters = app.clusters_for(&caller.who, caller.now);
     let ask = match parse(&restore(drift), &context(app, None, &clusters)) {
-        Ok(Line::Ask(line)) => ask_from_machine(&caller.actor, caller.key.clone(), line),
+        Ok(ParsedCommand::Ask(line)) => ask_from_machine(&caller.actor, caller.key.clone(), line),
         Ok(_) => return Ok(Reply::private_error(command_help(Some("drift-accept")))),
         Err(card) => return Ok(Reply::PrivateError(card)),
     };

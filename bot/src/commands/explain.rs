@@ -1,6 +1,6 @@
 //! Explains what policy decides about a command. Changes nothing and makes no request.
 
-use super::grammar::{Line, ParseContext, parse};
+use super::grammar::{ParseContext, ParsedCommand, parse};
 use super::line::{access_of, ask_from_person};
 use super::reply::Caller;
 use crate::{app::App, cards::draw};
@@ -30,14 +30,14 @@ pub async fn explain(
         return one(app.gate.stranger(actor).to_string(), false);
     };
     let line = match parse(command, context) {
-        Ok(Line::Ask(line)) => line,
-        Ok(Line::Query(line)) => {
+        Ok(ParsedCommand::Ask(line)) => line,
+        Ok(ParsedCommand::Query(line)) => {
             return match app.may_query(&who, &access_of(&line), now) {
                 Ok(()) => one(format!("{} may read this.", who.person), true),
                 Err(refusal) => one(format!("{} may not read this. {refusal}", who.person), false),
             };
         }
-        Ok(Line::Own(_)) => {
+        Ok(ParsedCommand::Own(_)) => {
             return one(
                 format!("Petrel answers this command itself, and shows only what {} may read.", who.person),
                 true,

@@ -31,7 +31,11 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let awaiting = app.awaiting_for(&caller.who, caller.now).await?;
     let links = found.iter().map(|(incident, _)| format!("/incidents/{}", incident.id));
     Ok(Reply::public(Card {
-        text: found.is_empty().then(|| "None.".to_string()),
+        text: match found.len() {
+            0 => Some("None.".into()),
+            count if count >= MAX_INCIDENTS as usize => Some(format!("Only {count} incidents are shown.")),
+            _ => None,
+        },
         fields: blocked,
         footer: Some("`incident <ID>` shows details.".into()),
         guard: Guard::all(guards),

@@ -2,7 +2,7 @@
 //! sees the answer.
 
 use super::grammar::{
-    self, AskLine, BREAK_GLASS, Line, OwnLine, ParseContext, QueryLine, command_help, parse,
+    self, AskLine, BREAK_GLASS, OwnLine, ParseContext, ParsedCommand, QueryLine, command_help, parse,
 };
 use super::reply::{Caller, Reply, Stop};
 use crate::access::Guard;
@@ -72,12 +72,12 @@ pub fn context<'a>(
 }
 
 /// Returns a card with the reason if the configuration does not allow this command in the room.
-pub fn not_here(room: &Room, line: &Line) -> Option<Card> {
+pub fn not_here(room: &Room, line: &ParsedCommand) -> Option<Card> {
     let names: &[&str] = match line {
-        Line::Ask(line) if line.break_glass => &[BREAK_GLASS, line.action],
-        Line::Ask(line) => &[line.action],
-        Line::Query(line) => &[line.query.name()],
-        Line::Own(line) => &[line.command.name()],
+        ParsedCommand::Ask(line) if line.break_glass => &[BREAK_GLASS, line.action],
+        ParsedCommand::Ask(line) => &[line.action],
+        ParsedCommand::Query(line) => &[line.query.name()],
+        ParsedCommand::Own(line) => &[line.command.name()],
     };
     names.iter().find(|name| !room.takes(name)).map(|name| not_for_room(room, name))
 }
@@ -118,14 +118,14 @@ pub async fn expected(
         return Ok(ExpectedAudience::PrivateNow);
     }
     Ok(match line {
-        Line::Own(line) if line.command.is_private() => ExpectedAudience::PrivateNow,
-        Line::Query(line) if app.may_query(&who, &access_of(&line), now).is_err() => {
+        ParsedCommand::Own(line) if line.command.is_private() => ExpectedAudience::PrivateNow,
+        ParsedCommand::Query(line) if app.may_query(&who, &access_of(&line), now).is_err() => {
             ExpectedAudience::PrivateNow
         }
-        Line::Query(line) if !app.is_for_room(place, &access_of(&line).into(), now) => {
+        ParsedCommand::Query(line) if !app.is_for_room(place, &access_of(&line).into(), now) => {
             ExpectedAudience::PrivateLater
         }
-        Line::Ask(_) | Line::Own(_) | Line::Query(_) => ExpectedAudience::ForRoom,
+        ParsedCommand::Ask(_) | ParsedCommand::Own(_) | ParsedCommand::Query(_) => ExpectedAudience::ForRoom,
     })
 }
 
@@ -139,9 +139,9 @@ pub fn access_of(line: &QueryLine) -> Access {
 pub fn guard(app: &App, place: &Place, text: &str) -> Guard {
     let clusters = (app.clusters.names(), Vec::new());
     match parse(grammar::bare(text), &context(app, Some(place), &clusters)) {
-        Ok(Line::Query(line)) => access_of(&line).into(),
-        Ok(Line::Ask(line)) => Access::describe(&line.target).into(),
-        Ok(Line::Own(_)) | Err(_) => Guard::everything(),
+        Ok(ParsedCommand::Query(line)) => access_of(&line).into(),
+        Ok(ParsedCommand::Ask(line)) => Access::describe(&line.target).into(),
+        Ok(ParsedCommand::Own(_)) | Err(_) => Guard::everything(),
     }
 }
 

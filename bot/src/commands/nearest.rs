@@ -3,8 +3,8 @@
 
 use super::completion::{self, option};
 use super::grammar::{
-    self, BREAK_GLASS, CLUSTER, CompletionNames, Line, ParseContext, join, nearest, parse, send_instead,
-    with_option,
+    self, BREAK_GLASS, CLUSTER, CompletionNames, ParseContext, ParsedCommand, join, nearest, parse,
+    send_instead, with_option,
 };
 use super::names::kinds;
 use crate::app::App;
@@ -80,7 +80,7 @@ pub async fn locate(
 /// Returns the canonical command if it is a valid query.
 fn question(line: &str, context: &ParseContext<'_>) -> Option<String> {
     match parse(line, context) {
-        Ok(Line::Query(line)) => Some(line.canonical),
+        Ok(ParsedCommand::Query(line)) => Some(line.canonical),
         _ => None,
     }
 }

@@ -3,7 +3,7 @@
 use super::grammar::{CLUSTER, OwnLine};
 use super::line::{only_one, target};
 use super::reply::{Caller, CommandResult, Reply, Stop};
-use crate::access::Guard;
+use crate::access::{Guard, Page};
 use crate::app::App;
 use crate::cards::{Card, Table, Tone, draw};
 use actions::policy::Access;
@@ -14,7 +14,7 @@ const MAX_HISTORY_REQUESTS: u32 = 20;
 
 pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let filter = filter(&line.matches, &caller.who.person);
-    let found = app.requests_for(&caller.who, filter, caller.now).await?.rows;
+    let found = app.requests_for(&caller.who, filter, caller.now).await?;
     let none = "None. `requests --all` also shows requests that have ended.";
     Ok(Reply::public(table(app, "Requests", &found, none).await?))
 }
@@ -35,7 +35,7 @@ pub async fn history(app: &App, caller: &Caller, line: &OwnLine) -> CommandResul
         limit: MAX_HISTORY_REQUESTS,
         ..RequestFilter::default()
     };
-    let found = app.requests_for(&caller.who, filter, caller.now).await?.rows;
+    let found = app.requests_for(&caller.who, filter, caller.now).await?;
     let card =
         table(app, &format!("History of {target}"), &found, "There are no requests for this workload yet.")
             .await?;
@@ -84,8 +84,10 @@ fn filter(matches: &clap::ArgMatches, me: &Person) -> RequestFilter {
     }
 }
 
-/// Returns a card with a table of requests. An empty list has the title `none`.
-async fn table(app: &App, title: &str, requests: &[Request], none: &str) -> Result<Card, Stop> {
+/// Returns a card with a table of requests. `none` is the text for an empty list.
+async fn table(app: &App, title: &str, page: &Page<Request>, none: &str) -> Result<Card, Stop> {
+    let requests = page.rows.as_slice();
+    let older = "Older requests are not shown. Use `requests` with `--state`, `--text` or `--limit`.";
     let mut people = Vec::new();
     for request in requests {
         people.push(app.with_approvers(&request.ask.person.0, request.id).await?);
@@ -109,6 +111,7 @@ async fn table(app: &App, title: &str, requests: &[Request], none: &str) -> Resu
     Ok(match requests {
         [] => Card { text: Some(none.into()), ..Card::titled(Tone::Neutral, title) },
         some => Card {
+            text: page.older.map(|_| older.into()),
             table: Table::new(&header, some.iter().zip(people).map(row), links),
             footer: Some("`request <ID>` shows details.".into()),
             link: Some("/requests".into()),

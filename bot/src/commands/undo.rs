@@ -1,24 +1,41 @@
-//! Explains how to reverse a request that has succeeded. `undo` works only while a request runs.
+//! Explains how to reverse a request that has ended. `undo` works only while a request runs.
 
+use super::grammar::send_instead;
+use crate::cards::{Card, Tone};
 use actions::objects::WORKLOADS;
-use ledger::{MaskedPlan, Request, Target, UndoWhen};
+use ledger::{MaskedPlan, Request, RequestState, Target, UndoWhen};
 
-/// Names the command that reverses the request, or else a command that helps to find one.
-pub fn advice(request: &Request) -> String {
+/// Names the command that reverses the request, or else a command that helps to find one. A button
+/// sends it.
+pub fn advice(request: &Request) -> Card {
     let (plan, id) = (&request.plan, request.id.short());
     let Target { cluster, namespace, kind, name, .. } = &plan.target;
     let object = format!("{}/{name}", kind.to_lowercase());
     let namespace = namespace.as_ref().map(|namespace| format!("-n {namespace} ")).unwrap_or_default();
     let place = format!("{namespace}-c {cluster}");
-    let next = match inverse(plan, &object) {
-        _ if plan.flow.undo == UndoWhen::Always => "The change was temporary, and it has ended.".into(),
-        Some(command) => format!("To reverse it, send `{command} {place} --why \"undo {id}\"`."),
-        None if WORKLOADS.contains(&kind.as_str()) => {
-            format!("`versions {object} {place}` lists the earlier versions of the workload.")
+    let (next, line) = match inverse(plan, &object) {
+        _ if request.state != RequestState::Succeeded => (
+            format!("It did not succeed. `request {id}` shows what happened."),
+            Some(format!("request {id}")),
+        ),
+        _ if plan.flow.undo == UndoWhen::Always => {
+            ("The change was temporary, and it has ended.".into(), None)
         }
-        None => format!("`request {id}` shows what it has changed."),
+        Some(command) => {
+            let line = format!("{command} {place} --why \"undo {id}\"");
+            (format!("To reverse it, send `{line}`."), Some(line))
+        }
+        None if WORKLOADS.contains(&kind.as_str()) => {
+            let line = format!("versions {object} {place}");
+            (format!("`{line}` lists the earlier versions of the workload."), Some(line))
+        }
+        None => (format!("`request {id}` shows what it has changed."), Some(format!("request {id}"))),
     };
-    format!("This request has finished, and `undo` works only while a request runs. {next}")
+    Card {
+        text: Some(format!("`undo` works only while a request runs. {next}")),
+        buttons: line.map(|line| send_instead(line, false)).into_iter().collect(),
+        ..Card::titled(Tone::Bad, "This request has finished")
+    }
 }
 
 /// Returns the command that restores the previous values, without cluster and namespace.
@@ -51,9 +68,12 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_advice_names_the_inverse_command_if_there_is_one() {
+    fn the_advice_offers_the_inverse_command_as_a_button() {
         let images = json!({"template": {"spec": {"containers": [{"name": "app", "image": "web:1"}]}}});
         let mut request = testing::request("web", testing::allow());
+        request.state = RequestState::Unknown;
+        assert!(advice(&request).text.unwrap().contains("It did not succeed"));
+        request.state = RequestState::Succeeded;
         for (action, before, command) in [
             ("scale", json!({"replicas": 3}), "`scale deployment/web 3 -n shop -c "),
             ("set-image", images, "`set-image deployment/web app=web:1 -n shop -c "),
@@ -62,9 +82,12 @@ mod tests {
         ] {
             request.plan.action = action.into();
             request.plan.prior = json!({ "spec": before });
-            assert!(advice(&request).contains(command), "{}", advice(&request));
+            let card = advice(&request);
+            let (text, line) = (card.text.unwrap(), card.buttons[0].line.clone().unwrap());
+            assert!(text.contains(command) && text.contains(&format!("`{line}`")), "{text}");
         }
         request.plan.flow.undo = UndoWhen::Always;
-        assert!(advice(&request).contains("temporary"));
+        let card = advice(&request);
+        assert!(card.buttons.is_empty() && card.text.unwrap().contains("temporary"));
     }
 }

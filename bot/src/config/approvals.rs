@@ -1,6 +1,8 @@
 //! `[approvals]`: the URLs to which Petrel may post decisions about external approvals.
 
 use super::slack::is_loopback;
+use actions::catalogue::EXTERNAL;
+use ledger::Ask;
 use reqwest::Url;
 use serde::Deserialize;
 
@@ -11,6 +13,16 @@ pub struct Callbacks(Vec<Url>);
 impl Callbacks {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Fails if an external approval names a callback to which Petrel may not post.
+    pub fn check(&self, ask: &Ask) -> Result<(), &'static str> {
+        match ask.parameters["callback"].as_str() {
+            Some(address) if ask.action == EXTERNAL && self.allowed(address).is_none() => {
+                Err("callback: this address is not in [approvals] callbacks of petrel.toml")
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the parsed URL if Petrel may post to it.

@@ -277,7 +277,16 @@ impl RawConfig {
         }
     }
 
-    /// Also sets two global values: the sources of Helm charts, and the catalogue of runbooks.
+    /// Sets two global values of the process: the sources of Helm charts, and the catalogue of
+    /// runbooks.
+    pub(super) fn set_globals(&self, base: &Path) -> Result<(), String> {
+        let sources = charts(self.charts.clone(), base)?;
+        helm::configure(helm::Settings { sources, ..helm::Settings::default() });
+        // `serve` and `petrel check` report errors in runbooks.
+        let _ = RulesHandle::install_runbooks(self.heal.clone().resolve(base).rules);
+        Ok(())
+    }
+
     pub(super) fn resolve(self, file: &Path, env: &dyn Fn(&str) -> Option<String>) -> Result<Config, String> {
         let base = file.parent().unwrap_or(Path::new(""));
         let from = Sources { base, env };
@@ -288,11 +297,6 @@ impl RawConfig {
             .file
             .ok_or("[policy] needs file = \"policy.toml\"; docs/POLICY.md shows an example")?;
         let clusters = clusters(self.clusters, base)?;
-        helm::configure(helm::Settings { sources: charts(self.charts, base)?, ..helm::Settings::default() });
-        let heal = self.heal.resolve(base);
-        // Load the runbooks, because schedules can use them. `serve` and `petrel check` report
-        // errors in them.
-        let _ = RulesHandle::install_runbooks(heal.rules.clone());
         let names: Vec<String> = clusters.iter().map(|cluster| cluster.name.clone()).collect();
         let schedules = self.schedules.into_iter().map(|schedule| schedule.resolve(&names));
         let schedules = schedules.collect::<Result<Vec<_>, _>>()?;
@@ -344,7 +348,7 @@ impl RawConfig {
             oidc: self.oidc.map(|raw| raw.resolve(from)).transpose()?,
             callbacks: self.approvals.resolve()?,
             intakes,
-            heal,
+            heal: self.heal.resolve(base),
             investigate: self.investigate.map(|model| model.resolve(base)).transpose()?,
             call: self.call.resolve(from)?,
             audit: self.audit.map(|audit| audit.resolve(base)).transpose()?,

@@ -87,7 +87,7 @@ pub(super) struct RawIntake {
     max_mib: Option<u32>,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawHeal {
     rules: Option<PathBuf>,

@@ -38,7 +38,7 @@ impl Config {
     pub fn load(file: &Path) -> Result<Config, ConfigError> {
         let added = added_clusters(file)?;
         let env = |name: &str| std::env::var(name).ok();
-        resolve(file, &read(file)?, &env, |raw, _| raw.with_clusters(added).resolve(file, &env))
+        set_globals_and_resolve(file, &read(file)?, &env, |raw| raw.with_clusters(added))
     }
 
     /// Reads the configuration for commands that only need the database, the clusters and the
@@ -46,9 +46,7 @@ impl Config {
     pub fn load_offline(file: &Path) -> Result<Config, ConfigError> {
         let added = added_clusters(file)?;
         let env = |name: &str| std::env::var(name).ok();
-        resolve(file, &read(file)?, &env, |raw, _| {
-            raw.with_clusters(added).without_interfaces().resolve(file, &env)
-        })
+        set_globals_and_resolve(file, &read(file)?, &env, |raw| raw.with_clusters(added).without_interfaces())
     }
 
     /// Parses a configuration from a text. `env` returns environment variables.
@@ -57,7 +55,7 @@ impl Config {
         text: &str,
         env: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Config, ConfigError> {
-        resolve(file, text, env, |raw, _| raw.resolve(file, env))
+        set_globals_and_resolve(file, text, env, |raw| raw)
     }
 }
 
@@ -70,6 +68,19 @@ impl DatabaseSource {
 
 fn read(file: &Path) -> Result<String, ConfigError> {
     std::fs::read_to_string(file).map_err(|source| ConfigError::Read { file: file.to_path_buf(), source })
+}
+
+/// Sets the global values first, because the commands of schedules can name runbooks and charts.
+fn set_globals_and_resolve(
+    file: &Path,
+    text: &str,
+    env: &dyn Fn(&str) -> Option<String>,
+    adjust: impl FnOnce(RawConfig) -> RawConfig,
+) -> Result<Config, ConfigError> {
+    resolve(file, text, env, |raw, base| {
+        raw.set_globals(base)?;
+        adjust(raw).resolve(file, env)
+    })
 }
 
 fn resolve<T>(

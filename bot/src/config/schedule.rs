@@ -1,7 +1,7 @@
 //! `[[schedule]]`: commands that Petrel runs at fixed times.
 
 use super::value::duration;
-use crate::commands::grammar::{Line, ParseContext, parse};
+use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use cron::Schedule;
 use jiff::SignedDuration;
 use ledger::{Actor, Place};
@@ -53,16 +53,16 @@ impl RawSchedule {
         let jitter = duration("jitter", jitter, Duration::ZERO, Duration::ZERO).map_err(wrong)?;
         let wrong = |why: String| format!("[[schedule]] {name}: line = \"{line}\": {why}");
         match parse(&line, &ParseContext { clusters, ..ParseContext::default() }) {
-            Ok(Line::Ask(ask)) if ask.at.is_some() => {
+            Ok(ParsedCommand::Ask(ask)) if ask.at.is_some() => {
                 return Err(wrong("the schedule already sets the start time; remove --at".into()));
             }
-            Ok(Line::Ask(ask)) if ask.break_glass => {
+            Ok(ParsedCommand::Ask(ask)) if ask.break_glass => {
                 return Err(wrong("only people may use break-glass".into()));
             }
-            Ok(Line::Own(own)) if !own.command.reads() => {
+            Ok(ParsedCommand::Own(own)) if !own.command.reads() => {
                 return Err(wrong("only people may use this command".into()));
             }
-            Ok(Line::Ask(_) | Line::Query(_) | Line::Own(_)) => {}
+            Ok(ParsedCommand::Ask(_) | ParsedCommand::Query(_) | ParsedCommand::Own(_)) => {}
             Err(card) => return Err(wrong(card.title)),
         }
         Ok(Scheduled { actor, at: cron, zone, jitter, place, line, name })

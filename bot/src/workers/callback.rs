@@ -2,7 +2,7 @@
 //! receive a decision twice if Petrel crashes or a response is lost.
 
 use crate::{app::App, interfaces::api::Approval, workers::checkpoint};
-use actions::webhook;
+use actions::{catalogue::EXTERNAL, webhook};
 use anyhow::{Context, Error, Result, anyhow};
 use ed25519_dalek::Signer;
 use futures::{FutureExt, future::join_all};
@@ -45,7 +45,7 @@ async fn post_all(
     now: Timestamp,
 ) -> Result<(), LedgerError> {
     let mut due = app.ledger.ended_since(now - PATIENCE).await?;
-    due.retain(|request| request.ask.action == "external" && !posted.contains(&request.id));
+    due.retain(|request| request.ask.action == EXTERNAL && !posted.contains(&request.id));
     let results = join_all(due.iter().map(|request| post(app, http, request).boxed())).await;
     for (request, result) in due.iter().zip(results) {
         match result {

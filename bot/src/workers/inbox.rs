@@ -22,7 +22,7 @@ use actions::gate::Ballot;
 use heal::react::people::Intervention;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    ChatEvent, Inbound, IncidentId, LedgerError, Refusal, Request, RequestId, RequestState, RunChoice,
+    Actor, ChatEvent, Inbound, IncidentId, LedgerError, Refusal, Request, RequestId, RequestState, RunChoice,
     Ticker, Verdict,
 };
 use serde_json::json;
@@ -307,7 +307,7 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
             let (key, place) = (key(inbound), Some(inbound.place.clone()));
             let caller = Caller { actor: actor.clone(), who, place, key, now };
             match drift::click(app, &caller, action, request, digest).await {
-                Ok(Clicked::Line(line)) => {
+                Ok(Clicked::Command(line)) => {
                     let (id, place) = (RequestId(inbound.id.0), caller.place.as_ref());
                     answer_line(app, id, actor, place, &caller.key, &line, now).await
                 }
@@ -315,21 +315,24 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
                 Err(Stop::Ledger(error)) => Err(error),
             }
         }
-        ButtonAction::Details => {
-            let Some(who) = app.gate.who(actor).await? else {
-                return Ok(Reply::Refused(app.gate.stranger(actor)));
-            };
-            Ok(match app.view_for(&who, request, now).await? {
-                Some(view) => {
-                    let labels = app.labels(&view.request.plan.target.cluster);
-                    Reply::private(draw::details(&view, &labels, now))
-                }
-                None => {
-                    let card = incident::incident(app, IncidentId(request.0), true, now).await?;
-                    let card = card.and_then(|card| app.card_for(&who, card, now));
-                    card.map_or(Reply::Refused(Refusal::NoSuchRequest), Reply::private)
-                }
-            })
-        }
+        ButtonAction::Details => details(app, actor, request, now).await,
     }
+}
+
+/// Shows the details of the request or incident with this id.
+async fn details(app: &App, actor: &Actor, request: RequestId, now: Timestamp) -> Result<Reply, LedgerError> {
+    let Some(who) = app.gate.who(actor).await? else {
+        return Ok(Reply::Refused(app.gate.stranger(actor)));
+    };
+    Ok(match app.view_for(&who, request, now).await? {
+        Some(view) => {
+            let labels = app.labels(&view.request.plan.target.cluster);
+            Reply::private(draw::details(&view, &labels, now))
+        }
+        None => {
+            let card = incident::incident(app, IncidentId(request.0), true, now).await?;
+            let card = card.and_then(|card| app.card_for(&who, card, now));
+            card.map_or(Reply::Refused(Refusal::NoSuchRequest), Reply::private)
+        }
+    })
 }

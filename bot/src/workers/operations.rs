@@ -5,7 +5,7 @@ use crate::app::App;
 use crate::cards::request;
 use crate::commands::answer::answer_line;
 use crate::commands::reply::Reply;
-use crate::interfaces::operations::object::{API, FINALIZER, KIND, Operation};
+use crate::interfaces::operations::object::{API, ENDED, FINALIZER, KIND, Operation};
 use actions::cluster::{Cluster, ClusterError};
 use anyhow::{Result, bail};
 use jiff::Timestamp;
@@ -13,8 +13,6 @@ use ledger::{ObjectRef, PatchKind, Request, RequestState, Ticker};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-/// Label of objects whose request has ended. Petrel lists only objects without this label.
-const ENDED: &str = "petrel.dev/ended";
 const MAX_OPERATIONS: u32 = 1_000;
 /// Maximum number of new `Operation` objects per user and minute. Petrel handles further ones
 /// later.
@@ -118,7 +116,9 @@ async fn follow(app: &App, operation: &Operation, is_deleted: bool) -> Result<Va
         },
     };
     if is_deleted && !request.state.is_final() && request.cancel.is_none() {
-        app.gate.cancel(request.id, actor, Some("its Operation was deleted"), now).await?;
+        // Petrel does not know who deleted the object.
+        let why = Some("somebody deleted its Operation");
+        app.ledger.cancel(request.id, &"petrel:operations".parse()?, why, now).await?;
     }
     let view = app.ledger.view(request.id).await?;
     let message = view.and_then(|view| request::request(app, &view, now).text);

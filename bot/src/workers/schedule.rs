@@ -8,7 +8,7 @@
 use crate::app::App;
 use crate::cards::{Card, Tone, draw};
 use crate::commands::answer::answer_line;
-use crate::commands::grammar::{Line, ParseContext, parse};
+use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use crate::commands::line::{ask_from_machine, guard};
 use crate::commands::reply::Reply;
 use crate::config::Scheduled;
@@ -119,8 +119,10 @@ pub async fn run(
     let context = ParseContext { clusters: &clusters, ..ParseContext::default() };
     let key = format!("schedule/{}/{}", scheduled.name, tick.timestamp());
     let line = match parse(&scheduled.line, &context) {
-        Ok(Line::Ask(line)) => line,
-        Ok(Line::Query(_) | Line::Own(_)) => return answer(app, scheduled, &key, now).await,
+        Ok(ParsedCommand::Ask(line)) => line,
+        Ok(ParsedCommand::Query(_) | ParsedCommand::Own(_)) => {
+            return answer(app, scheduled, &key, now).await;
+        }
         // Unreachable, because Petrel does not start with a schedule that it cannot parse.
         Err(_) => return Ok(()),
     };

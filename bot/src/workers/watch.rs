@@ -8,7 +8,7 @@
 use crate::access::guard::Guard;
 use crate::app::App;
 use crate::cards::{Card, Table, Tone, draw};
-use crate::commands::grammar::{Line, ParseContext, parse};
+use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use crate::commands::line::ask_from_machine;
 use actions::catalogue::{AppliedProposal, Due, PlanError, WatchResult};
 use actions::gate::Submitted;
@@ -270,7 +270,7 @@ async fn ask(
     let line = line(request, command);
     let clusters = app.clusters.names();
     let parsed = match parse(&line, &ParseContext { clusters: &clusters, ..ParseContext::default() }) {
-        Ok(Line::Ask(parsed)) => parsed,
+        Ok(ParsedCommand::Ask(parsed)) => parsed,
         // Unreachable, because Petrel has parsed the same target for the proposal.
         Ok(_) | Err(_) => return Ok(RollbackRequest::NoPlan),
     };

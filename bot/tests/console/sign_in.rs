@@ -2,6 +2,7 @@
 
 use super::environment::Console;
 use crate::browser::Browser;
+use crate::environment::{Environment, POLICY, ROOM};
 use axum::body::Body;
 use axum::http::{Request as HttpRequest, StatusCode};
 use bot::{app::App, config::Config, interfaces::console};
@@ -105,9 +106,9 @@ async fn scripts_and_other_sites_cannot_use_the_session_cookie() {
 }
 
 #[tokio::test]
-async fn signing_out_ends_one_session_on_every_replica() {
+async fn signing_out_ends_the_session_on_every_replica() {
     let console = Console::new("console_sign_out").await;
-    let (ann, phone) = (console.sign_in("ann").await, console.sign_in("ann").await);
+    let ann = console.sign_in("ann").await;
     let mut live = ann.events("room=ops").await;
     let csrf = ann.csrf().await;
     let left = ann.post("/sign-out", &[("csrf", &csrf)], "text/html").await;
@@ -118,10 +119,26 @@ async fn signing_out_ends_one_session_on_every_replica() {
         App::new(Config::clone(&app.config), app.ledger.clone(), app.policy.clone(), app.stop.clone());
     let ann = Browser { router: console::router().with_state(replica), ..ann };
     assert_eq!(ann.get("/").await.location, "/sign-in");
-    assert_eq!(phone.get("/").await.status, StatusCode::OK);
     console.request("stale cache").await;
     let drawn = live.rest().await;
     assert!(!drawn.contains("checkout"), "a page that was left open: {drawn}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn signing_out_ends_the_sessions_of_all_identities_of_the_person() {
+    let policy = POLICY.replace(r#"["console:ann"]"#, r#"["console:ann", "email:ann@example.org"]"#);
+    let config = format!("{ROOM}[[console.person]]\nperson = \"ann\"\ntoken_env = \"ann\"\n");
+    let env = Environment::under(&policy, "console_sign_out_all", &config).await;
+    let (store, now) = (&env.app.ledger, Timestamp::now());
+    for actor in ["email:ann@example.org", "console:bob"] {
+        let expires = now + SignedDuration::from_hours(1);
+        let session = Session { actor: actor.parse().unwrap(), groups: Vec::new(), expires, token: None };
+        store.begin_session(actor, &session).await.unwrap();
+    }
+    let ann = Browser::sign_in(console::router().with_state(env.app.clone()), "ann").await;
+    ann.post("/sign-out", &[("csrf", &ann.csrf().await)], "text/html").await;
+    assert!(store.session("email:ann@example.org", now).await.unwrap().is_none());
+    assert!(store.session("console:bob", now).await.unwrap().is_some());
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use crate::mutant::fuzz;
 use actions::cluster::{is_dns_label, is_dns_subdomain};
 use bot::cards::draw;
-use bot::commands::grammar::{CompletionNames, Line, ParseContext, complete, parse};
+use bot::commands::grammar::{CompletionNames, ParseContext, ParsedCommand, complete, parse};
 
 const LINES: &[&str] = &[
     "scale deploy/checkout 6 -n shop -c prod-eu --why \"flash sale\"",
@@ -29,7 +29,11 @@ const LINES: &[&str] = &[
     "whoami",
 ];
 
-fn read<'a>(line: &str, clusters: &'a [String], room: Option<(&'a str, &'a str)>) -> Result<Line, String> {
+fn read<'a>(
+    line: &str,
+    clusters: &'a [String],
+    room: Option<(&'a str, &'a str)>,
+) -> Result<ParsedCommand, String> {
     let (cluster, namespace) = room.unzip();
     parse(line, &ParseContext { clusters, cluster, namespace, ..ParseContext::default() })
         .map_err(|card| draw::text(&card, str::to_string))
@@ -53,18 +57,18 @@ fn a_command_has_one_canonical_form_or_is_refused_with_a_reason() {
             });
             assert_eq!(again.canonical(), line.canonical());
             match (line, again) {
-                (Line::Ask(line), Line::Ask(again)) => {
+                (ParsedCommand::Ask(line), ParsedCommand::Ask(again)) => {
                     assert_eq!(line, again);
                     assert!(clusters.contains(&line.target.cluster));
                     assert!(is_dns_subdomain(&line.target.name), "{:?}", line.target);
                     assert!(line.target.namespace.as_deref().is_none_or(is_dns_label), "{:?}", line.target);
                 }
-                (Line::Query(line), Line::Query(again)) => {
+                (ParsedCommand::Query(line), ParsedCommand::Query(again)) => {
                     assert_eq!((&line.cluster, &line.namespace), (&again.cluster, &again.namespace));
                     assert!(clusters.contains(&line.cluster));
                     assert!(line.namespace.as_deref().is_none_or(is_dns_label), "{:?}", line.namespace);
                 }
-                (Line::Own(line), Line::Own(again)) => {
+                (ParsedCommand::Own(line), ParsedCommand::Own(again)) => {
                     assert_eq!((line.cluster, line.namespace), (again.cluster, again.namespace));
                 }
                 _ => panic!("{text:?} is another kind of line in its canonical form"),

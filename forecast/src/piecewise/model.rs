@@ -15,10 +15,12 @@ use ndarray::{Array1, ArrayBase, ArrayView1, Data, Ix2, Zip, s};
 /// use forecast::PiecewiseLinear;
 /// use linfa::prelude::*;
 /// use ndarray::{Array1, Array2, Axis};
+/// use std::f64::consts::TAU;
 ///
 /// let hours = Array1::range(0.0, 14.0 * 24.0, 1.0);
-/// let load = hours.mapv(|hour| 100.0 + 0.5 * hour + 20.0 * (hour / 24.0 * std::f64::consts::TAU).sin());
-/// let model = PiecewiseLinear::params().seasons([24]).fit(&Dataset::new(hours.insert_axis(Axis(1)), load))?;
+/// let load = hours.mapv(|hour| 100.0 + 0.5 * hour + 20.0 * (hour / 24.0 * TAU).sin());
+/// let history = Dataset::new(hours.insert_axis(Axis(1)), load);
+/// let model = PiecewiseLinear::params().seasons([24]).fit(&history)?;
 ///
 /// let tomorrow = Array2::from_shape_fn((24, 1), |(hour, _)| (14 * 24 + hour) as f64);
 /// let load = model.predict(&tomorrow);

@@ -13,7 +13,8 @@
 //! let source = "on alert \"DiskFull\" {\n  then [ notify(\"#ops\", \"disk full\") ]\n}\n";
 //! let (file, problems) = parse(source);
 //! assert!(problems.is_empty() && check(&file, &Catalogue::standard()).is_empty());
-//! assert_eq!(format(&file), "on alert \"DiskFull\" {\n  then [\n    notify(\"#ops\", \"disk full\")\n  ]\n}\n");
+//! let tidy = "on alert \"DiskFull\" {\n  then [\n    notify(\"#ops\", \"disk full\")\n  ]\n}\n";
+//! assert_eq!(format(&file), tidy);
 //! ```
 
 pub mod ast;

@@ -22,5 +22,5 @@ pub fn actor_of(incident: &Incident) -> Actor {
 pub fn headline(event: &Event) -> String {
     let summary =
         event.evidence.iter().find(|evidence| !evidence.link).map(|evidence| evidence.text.as_str());
-    actions::words::cut(summary.unwrap_or(&event.name), 200)
+    actions::shorten::cut(summary.unwrap_or(&event.name), 200)
 }

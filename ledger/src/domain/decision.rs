@@ -36,6 +36,7 @@ pub enum Decision {
 
 /// Stored decisions are recognised by this text. Do not change it.
 const NEEDS_PULL_REQUEST: &str = "This change must be made in the manifests. Open a pull request for it.";
+const NEEDS_WHY: &str = "This needs a reason: add --why \"...\".";
 
 impl Decision {
     /// Refuses a change in the cluster, and demands a pull request instead.
@@ -46,6 +47,15 @@ impl Decision {
     pub fn needs_pull_request(&self) -> bool {
         // The reason may start with the name of a target.
         matches!(self, Decision::Refuse { reason, .. } if reason.ends_with(NEEDS_PULL_REQUEST))
+    }
+
+    /// Refuses a request because it has no reason (`--why`).
+    pub fn missing_why(rule: String) -> Decision {
+        Decision::Refuse { rule, reason: NEEDS_WHY.into() }
+    }
+
+    pub fn needs_why(&self) -> bool {
+        matches!(self, Decision::Refuse { reason, .. } if reason == NEEDS_WHY)
     }
 }
 
@@ -83,6 +93,13 @@ pub enum Refusal {
         /// The reason of the refusal, and what the person can do next.
         reason: String,
     },
+}
+
+impl Refusal {
+    /// Whether this is the refusal of [`Decision::missing_why`].
+    pub fn needs_why(&self) -> bool {
+        matches!(self, Refusal::Policy { reason } if reason == NEEDS_WHY)
+    }
 }
 
 impl fmt::Display for Refusal {

@@ -1,6 +1,7 @@
 //! Domain types and state machines. Chat, SQL, logs and code use the same terms for them.
 
 mod actor;
+mod ask;
 mod claim;
 mod cluster_event;
 mod condition;
@@ -26,6 +27,7 @@ mod target;
 mod vote;
 
 pub use actor::*;
+pub use ask::*;
 pub use claim::*;
 pub use cluster_event::*;
 pub use condition::*;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::testing::{self, NOW, allow, at, needs, quorum, shown};
-use crate::{Plan, Quorum};
+use crate::{Person, Plan, Quorum};
 use jiff::SignedDuration;
 use proptest::prelude::*;
 

@@ -14,7 +14,8 @@ use uuid::Uuid;
 /// Delay before retrying a card that this replica cannot read. A newer replica may be able to read
 /// it.
 const UNREADABLE_RETRY: Duration = Duration::from_secs(60);
-/// Petrel stops trying to deliver a card that no replica could read for this long. It may be forged.
+/// Petrel stops trying to deliver a card that no replica could read for this long. It may be
+/// forged.
 const UNREADABLE_PATIENCE: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Debug, PartialEq)]

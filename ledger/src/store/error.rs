@@ -49,6 +49,7 @@ impl LedgerError {
             | sqlx::Error::WorkerCrashed
             | sqlx::Error::BeginFailed => true,
             sqlx::Error::Database(error) => error.code().is_some_and(|code| is_transient_code(&code)),
+            sqlx::Error::Protocol(why) => is_closed_at_once(why),
             _ => false,
         }
     }
@@ -68,8 +69,17 @@ fn cause(error: &sqlx::Error) -> String {
             "no connection in time; the database does not answer, or all [database] connections are in use"
                 .into()
         }
+        sqlx::Error::Protocol(why) if is_closed_at_once(why) => {
+            "the server closed the new connection; if it is a proxy, its database may be down".into()
+        }
         error => error.to_string(),
     }
+}
+
+/// Whether the server accepted a connection and closed it without an answer. Proxies do that while
+/// their database is down. sqlx has no error type for it.
+fn is_closed_at_once(protocol_error: &str) -> bool {
+    protocol_error.starts_with("unexpected response from SSLRequest: 0x00")
 }
 
 /// SQLSTATE codes: <https://www.postgresql.org/docs/current/errcodes-appendix.html>
@@ -85,6 +95,19 @@ fn is_transient_code(code: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_proxy_that_closes_new_connections_is_retried() {
+        use sqlx::Connection;
+        use tokio::io::AsyncReadExt;
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("postgres://petrel@{}/petrel", listener.local_addr().unwrap());
+        // The first message of a client has eight bytes.
+        let close = async { listener.accept().await.unwrap().0.read_u64().await.unwrap() };
+        let (connected, _) = tokio::join!(sqlx::PgConnection::connect(&url), close);
+        let error = sql("connect")(connected.unwrap_err());
+        assert!(error.is_transient() && error.to_string().contains("may be down"), "{error}");
+    }
 
     #[test]
     fn only_errors_that_can_pass_are_retried() {

@@ -81,7 +81,7 @@ impl Ledger {
         Ok(found)
     }
 
-    /// Checks the signatures of all rows except requests and their votes, answers and runs.
+    /// Checks the signatures of all rows except requests and their votes, answers, runs and steps.
     async fn check_signatures(&self, conn: &mut PgConnection) -> Result<()> {
         self.check_links(conn).await?;
         self.check_passkeys(conn).await?;

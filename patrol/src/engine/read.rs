@@ -82,7 +82,8 @@ impl Engine {
 
     /// Reads records, and adds findings to `out`. Returns the number of processed bytes.
     /// The caller must pass the other bytes again, followed by new ones.
-    /// If the input is longer than twice [`MAX_RECORD_BYTES`], the engine always processes a part of it.
+    /// If the input is longer than twice [`MAX_RECORD_BYTES`], the engine always processes a part
+    /// of it.
     pub fn read(&mut self, log: &mut Log, input: ReadChunk<'_>, out: &mut Vec<Finding>) -> usize {
         if !log.has(&self.rules) {
             log.load(&self.rules);

@@ -37,10 +37,19 @@ impl Discord {
             id: id.clone(),
             name: name.to_string(),
             recipient: None,
+            parent: None,
             permissions,
             messages: Default::default(),
         };
         state.channels.insert(id.clone(), channel);
+        id
+    }
+
+    /// Adds a thread to a channel. Returns the id.
+    pub fn add_thread(&self, name: &str, channel: &str) -> String {
+        let permissions = self.lock().channels[channel].permissions;
+        let id = self.add_channel(name, permissions);
+        self.lock().channels.get_mut(&id).expect("the thread").parent = Some(channel.to_string());
         id
     }
 

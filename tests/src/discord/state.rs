@@ -43,6 +43,8 @@ pub struct Channel {
     pub name: String,
     /// The person who exchanges direct messages with the bot in this channel.
     pub recipient: Option<String>,
+    /// The channel that contains this one, if it is a thread.
+    pub parent: Option<String>,
     /// The bot's permissions in this channel.
     pub permissions: u64,
     pub messages: BTreeMap<u64, Message>,
@@ -171,6 +173,7 @@ impl State {
             id: id.clone(),
             name: String::new(),
             recipient: Some(user.to_string()),
+            parent: None,
             permissions: permission::ENOUGH,
             messages: BTreeMap::new(),
         };
@@ -244,7 +247,8 @@ impl State {
         match &channel.recipient {
             Some(recipient) => json!({"id": id, "type": 1, "recipients": [self.user_json(recipient)]}),
             None => json!({
-                "id": id, "type": 0, "guild_id": GUILD, "name": channel.name,
+                "id": id, "type": if channel.parent.is_some() { 11 } else { 0 }, "guild_id": GUILD,
+                "name": channel.name, "parent_id": channel.parent,
                 "permission_overwrites": [{"id": APP, "type": 1, "allow": channel.permissions.to_string(), "deny": "0"}],
             }),
         }

@@ -122,7 +122,9 @@ async fn ask(chat: &Chat, workload: &str, line: &str) -> usize {
 /// After that, the card must reach its final state without further clicks.
 async fn approve(chat: &Chat, api: &Api, workload: &str) {
     let id = chat.card(workload).expect("the card").request;
+    let began = Instant::now();
     loop {
+        assert!(began.elapsed() < WITHIN, "no click counts on this card: {:#?}", chat.card(workload));
         chat.click("bob", &id, "approve").await;
         let clicked = Instant::now();
         while clicked.elapsed() < Duration::from_secs(5) {

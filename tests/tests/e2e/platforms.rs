@@ -31,6 +31,23 @@ async fn direct_answers(env: &Environment, who: &str, line: &str) -> (String, St
 }
 
 #[tokio::test]
+async fn a_discord_thread_does_not_bypass_the_commands_of_its_channel() {
+    let platforms = Platforms { room: r#"commands = ["get"]"#.into(), ..Platforms::both(Inward::Connection) };
+    let env = environment(1, platforms).await;
+    let (discord, ann) = (env.discord(), discord::account("ann"));
+    let thread = discord.add_thread("talk", &discord::channel_id("ops"));
+    let options = json!([{"name": "command", "type": 3, "value": "clusters"}]);
+    discord.command(&ann, &thread, "petrel", options).await;
+    assert!(discord.mention(&ann, &thread, "clusters").await);
+    wait::until("two refusals", || async {
+        let seen = discord.seen_by(&ann, &thread);
+        let refusals = seen.iter().filter(|one| one.content.read().contains("This thread takes no commands"));
+        (refusals.count() == 2).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn unsigned_forged_and_old_requests_are_refused() {
     let env = environment(1, Platforms::both(Inward::Http)).await;
     let (slack, base) = (env.slack(), env.replicas[0].base.clone());

@@ -1,6 +1,7 @@
 //! Decides which log files to rotate and which to remove.
 
 use crate::glob;
+use crate::shorten::excerpt;
 use regex::Regex;
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -38,7 +39,7 @@ pub enum FileJob {
 impl Glob {
     pub fn parse(text: &str) -> Result<Glob, String> {
         let wrong = |why: &str| {
-            let shown: String = text.chars().take(80).flat_map(char::escape_debug).collect();
+            let shown = excerpt(text);
             format!("'{shown}' {why}; write a folder and a pattern, such as /var/log/app/*.log")
         };
         if text.len() > MAX_PATTERN_BYTES || text.chars().any(char::is_control) {

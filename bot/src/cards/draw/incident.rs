@@ -3,7 +3,7 @@
 use super::{badge, length, state::approved_by, time, title::title, upper};
 use crate::{
     access::guard::{self, Guard},
-    cards::card::{Button, Card, Code, StepLine, Table, Tone},
+    cards::card::{Button, Card, Code, FIX, LOG_OF, StepLine, Table, Tone},
 };
 use actions::policy::Access;
 use heal::{
@@ -15,10 +15,6 @@ use jiff::Timestamp;
 use ledger::{RequestId, RequestState, RequestView};
 use std::collections::BTreeMap;
 
-/// Label of the field that names the pod of the shown log lines.
-pub const LOG_OF: &str = "Log of";
-/// Labels of the requested fix, and of the reason why no further fix follows.
-pub const FIX: [&str; 2] = ["Fix", "Reason"];
 const MOST_EVIDENCE: usize = 6;
 
 /// The card of an incident, which chats keep up to date.

@@ -10,7 +10,7 @@ mod steps;
 mod text;
 mod title;
 
-pub use incident::{FIX, LOG_OF, end as incident_end, incident, incident_details, notice, standing};
+pub use incident::{end as incident_end, incident, incident_details, notice, standing};
 pub use line::{decided, ending, needs_approval, recovery, result, told};
 pub use request::{alarm, details, question, request};
 pub use state::{approved_by, request_tone};

@@ -4,7 +4,7 @@ use super::{
     badge,
     fields::fields,
     head,
-    state::{is_past_time, sentence, status, temporary, tone},
+    state::{failed_verification, is_past_time, sentence, status, temporary, tone},
     steps::{checks, steps},
     time,
     title::title,
@@ -64,6 +64,9 @@ pub fn details(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
     let mut card = self::request(view, labels, now);
     (card.buttons, card.finished) = (Vec::new(), false);
     let mut more = |label: &str, value: String| card.fields.push((label.to_string(), value));
+    if let Some(report) = failed_verification(request) {
+        more("Full report", report.to_string());
+    }
     more("Command", request.ask.line.clone());
     more("Identity", request.ask.actor.to_string());
     let (Decision::Refuse { rule, .. } | Decision::Allow { rule } | Decision::Needs { rule, .. }) =

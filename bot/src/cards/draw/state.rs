@@ -2,10 +2,14 @@
 
 use super::{count, identity, upper};
 use crate::cards::card::Tone;
+use actions::shorten::cut;
 use jiff::Timestamp;
 use ledger::{
     Asks, Decision, Quorum, Request, RequestState, RequestView, RunQuestion, Tally, Verdict, tally,
 };
+
+/// Maximum length of each reason on the card of a failed verification, in characters.
+const REASON: usize = 200;
 
 /// Whether a request has expired. An expired request cannot run (G2), even before a worker stores
 /// this.
@@ -73,6 +77,9 @@ pub(super) fn status(view: &RequestView, past_time: bool) -> String {
 
 pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
     let request = &view.request;
+    if let Some(report) = failed_verification(request) {
+        return Some(summary(request, report));
+    }
     let note = view
         .note()
         .map(|note| format!("{}. ", upper(without_console(&note).trim_end_matches('.'))))
@@ -131,6 +138,29 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
     };
     let text = text.trim().to_string();
     (!text.is_empty()).then_some(text)
+}
+
+/// Returns the runner's whole report if a request ended because its verification failed.
+pub(super) fn failed_verification(request: &Request) -> Option<&str> {
+    let has_failed = matches!(request.state, RequestState::Failed | RequestState::RolledBack);
+    request.note.as_deref().filter(|note| has_failed && note.starts_with("verification "))
+}
+
+/// Summarizes the report of a failed verification: the outcome and the next step, then the reasons.
+fn summary(request: &Request, report: &str) -> String {
+    let outcome = match request.state {
+        RequestState::RolledBack if report.contains("Undone, but") => {
+            "and was undone, but a problem remains: check the target now"
+        }
+        RequestState::RolledBack => "and was undone: fix the cause before you try again",
+        _ => "and may still be in effect: check the target now",
+    };
+    let reasons = ["verification ", "The cluster says", "Not undone"].into_iter().filter_map(|start| {
+        let reason = report.split(". ").find(|sentence| sentence.starts_with(start))?;
+        Some(upper(&cut(&format!("{}.", reason.trim_end_matches('.')), REASON)))
+    });
+    let reasons = reasons.collect::<Vec<_>>().join("\n");
+    format!("The change failed its check {outcome}.\n{reasons}")
 }
 
 /// Describes the decision that a started run needs. The buttons of the card are the possible

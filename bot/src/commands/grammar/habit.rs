@@ -1,11 +1,11 @@
 //! Translates kubectl commands and questions in plain words to Petrel's commands.
 
 use super::split::{Word, split};
-use super::tree::{BREAK_GLASS, CommandEntry, entry, is_command, joined};
+use super::tree::{BREAK_GLASS, CommandEntry, entry, is_command, joined, named};
 use actions::cluster::by_word;
 
-/// Accepts `/help` and kubectl queries such as `kubectl -n shop get pods -o wide`. For other
-/// kubectl commands, Petrel suggests its own command instead.
+/// Accepts `/help`, the options `--context` and `--replicas`, and kubectl queries such as `kubectl
+/// -n shop get pods -o wide`. For other kubectl commands, Petrel suggests its own command instead.
 pub fn accept(mut words: Vec<Word>) -> Vec<Word> {
     let is_query = |word: &Word| matches!(entry(&word.text), Some(CommandEntry::Query(_)));
     if let Some(first) = words.first_mut()
@@ -16,11 +16,43 @@ pub fn accept(mut words: Vec<Word>) -> Vec<Word> {
     let kubectl = usize::from(words.first().is_some_and(|word| is_kubectl(&word.text)));
     let options = options(words.get(kubectl..).unwrap_or_default());
     if !words.get(kubectl + options).is_some_and(is_query) {
-        return words;
+        return with_own_options(words);
     }
     let before: Vec<Word> = words.drain(..kubectl + options).skip(kubectl).collect();
     words.extend(before);
-    with_target(without_output(words))
+    with_own_options(with_target(without_output(words)))
+}
+
+/// Turns `--context` into `--cluster`, and `scale deploy/web --replicas=3` into `scale deploy/web
+/// 3`.
+fn with_own_options(mut words: Vec<Word>) -> Vec<Word> {
+    let find = |option: &str| words.iter().position(|word| word.text.split('=').next() == Some(option));
+    let (context, replicas) = (find("--context"), find("--replicas"));
+    if context.or(replicas).is_none() {
+        return words;
+    }
+    let start: Vec<String> = words.iter().take(3).map(|word| word.text.to_ascii_lowercase()).collect();
+    let Some(command) = named(start.iter().map(String::as_str)) else { return words };
+    let takes = |option: &str| command.get_arguments().any(|one| one.get_long() == Some(option));
+    // A runbook can have its own parameter `context`.
+    if let Some(at) = context.filter(|_| takes("cluster") && !takes("context")) {
+        words[at].text.replace_range(.."--context".len(), "--cluster");
+    }
+    // For `scale deploy web`, Petrel suggests the whole corrected command instead.
+    let has_target = words.iter().any(|word| word.text.contains('/'));
+    if let Some(at) = replicas.filter(|_| command.get_name() == "scale" && has_target) {
+        let (last, count) = match words[at].text.split_once('=') {
+            Some((_, count)) => (at, count),
+            None => (at + 1, words.get(at + 1).map_or("", |word| word.text.as_str())),
+        };
+        // kubectl has no relative numbers, so `--replicas=-1` must not remove a replica.
+        if !count.is_empty() && count.bytes().all(|b| b.is_ascii_digit()) {
+            let count = Word { text: count.to_string(), span: words[last].span.clone() };
+            drop(words.drain(at..=last));
+            words.push(count);
+        }
+    }
+    words
 }
 
 /// Turns `describe deploy web` into `describe deploy/web`.

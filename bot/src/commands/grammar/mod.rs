@@ -51,20 +51,21 @@ pub struct ParseContext<'a> {
 }
 
 #[derive(Clone)]
-pub enum Line {
+pub enum ParsedCommand {
+    /// A request for a change.
     Ask(AskLine),
     Query(QueryLine),
     /// A command that Petrel answers itself.
     Own(OwnLine),
 }
 
-impl Line {
+impl ParsedCommand {
     /// Returns the command with all default values. Parsing it gives the same result.
     pub fn canonical(&self) -> &str {
         match self {
-            Line::Ask(line) => &line.canonical,
-            Line::Query(line) => &line.canonical,
-            Line::Own(line) => &line.canonical,
+            ParsedCommand::Ask(line) => &line.canonical,
+            ParsedCommand::Query(line) => &line.canonical,
+            ParsedCommand::Own(line) => &line.canonical,
         }
     }
 }
@@ -118,7 +119,7 @@ impl OwnLine {
 const MOST_CORRECTIONS: u8 = 5;
 
 /// Parses a command. The error is a card that points at the wrong word.
-pub fn parse(text: &str, context: &ParseContext<'_>) -> Result<Line, Box<Card>> {
+pub fn parse(text: &str, context: &ParseContext<'_>) -> Result<ParsedCommand, Box<Card>> {
     let (text, file) = attached(text);
     let words = split(text).map_err(|error| Box::new(wrong::unreadable(text, &error)))?;
     let words = habit::accept(words);
@@ -200,7 +201,11 @@ impl From<Wrong> for ParseFailure {
     }
 }
 
-fn understand(words: &[Word], file: Option<&str>, context: &ParseContext<'_>) -> Result<Line, ParseFailure> {
+fn understand(
+    words: &[Word],
+    file: Option<&str>,
+    context: &ParseContext<'_>,
+) -> Result<ParsedCommand, ParseFailure> {
     let mut texts: Vec<String> = words.iter().map(|word| word.text.clone()).collect();
     match texts.first_mut() {
         // Phone keyboards capitalize the first letter.
@@ -233,12 +238,20 @@ fn understand(words: &[Word], file: Option<&str>, context: &ParseContext<'_>) ->
     let Some(entry) = entry(name) else { return Err(ParseFailure::Help(None)) };
     let command = entry.command();
     match entry {
-        CommandEntry::Action(action) => Ok(Line::Ask(ask(action, inner, break_glass, words, file, context)?)),
+        CommandEntry::Action(action) => {
+            Ok(ParsedCommand::Ask(ask(action, inner, break_glass, words, file, context)?))
+        }
         CommandEntry::Query(query) => {
             let cluster = cluster(inner, words, context)?;
             let namespace = if inner.get_flag(ALL) { None } else { namespace(inner, context) };
             let canonical = print::print(None, &command, inner, Some((&cluster, namespace.as_deref())));
-            Ok(Line::Query(QueryLine { query, cluster, namespace, matches: inner.clone(), canonical }))
+            Ok(ParsedCommand::Query(QueryLine {
+                query,
+                cluster,
+                namespace,
+                matches: inner.clone(),
+                canonical,
+            }))
         }
         CommandEntry::Own(own) if own.wants_target() => {
             let cluster = cluster(inner, words, context)?;
@@ -246,11 +259,17 @@ fn understand(words: &[Word], file: Option<&str>, context: &ParseContext<'_>) ->
             let namespace = place_of(target.map_or("", |target| &target.kind), inner, context)?;
             let canonical = print::print(None, &command, inner, Some((&cluster, namespace.as_deref())));
             let cluster = Some(cluster);
-            Ok(Line::Own(OwnLine { command: own, cluster, namespace, matches: inner.clone(), canonical }))
+            Ok(ParsedCommand::Own(OwnLine {
+                command: own,
+                cluster,
+                namespace,
+                matches: inner.clone(),
+                canonical,
+            }))
         }
         CommandEntry::Own(own) => {
             let canonical = print::print(None, &command, inner, None);
-            Ok(Line::Own(OwnLine {
+            Ok(ParsedCommand::Own(OwnLine {
                 command: own,
                 cluster: None,
                 namespace: None,

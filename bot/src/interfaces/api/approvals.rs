@@ -8,6 +8,7 @@ use super::proof::{self, Claims};
 use super::requests::{ask, readable};
 use super::wire::AskBody;
 use crate::{app::App, workers::checkpoint};
+use actions::catalogue::EXTERNAL;
 use axum::Json;
 use axum::extract::rejection::{JsonRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
@@ -127,7 +128,7 @@ pub(super) async fn approval(
 }
 
 fn is_external(view: &RequestView) -> bool {
-    view.request.plan.action == "external"
+    view.request.plan.action == EXTERNAL
 }
 
 impl ApprovalBody {
@@ -141,7 +142,7 @@ impl ApprovalBody {
             parameters.insert("labels".into(), json!(labels));
         }
         let target = format!("namespace/{namespace}");
-        ActionBody { name: "external".into(), target, cluster, namespace: None, parameters }
+        ActionBody { name: EXTERNAL.into(), target, cluster, namespace: None, parameters }
     }
 }
 

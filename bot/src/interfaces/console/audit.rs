@@ -11,7 +11,7 @@ use actions::policy::Who;
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use jiff::Timestamp;
-use ledger::{EntryFilter, RequestId};
+use ledger::{EntryFilter, RequestFilter, RequestId};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -60,6 +60,9 @@ pub(super) async fn list(
         limit: PAGE,
     };
     let found = app.entries_for(&who, filter, now).await?;
+    let ids = Some(found.rows.iter().filter_map(|entry| entry.request).collect());
+    let about = RequestFilter { ids, limit: PAGE, ..RequestFilter::default() };
+    let requests = app.requests_for(&who, about, now).await?.rows;
     // The number of the newest entry reveals activity in all clusters, so show it only to people
     // who may read all clusters.
     let head = if app.may_read_everything(&who, now) { app.ledger.head().await? } else { None };
@@ -97,7 +100,7 @@ pub(super) async fn list(
                 label { span { "Request" } input name="request" value=(asked.request) placeholder="1f3c9a2b" maxlength="36"; }
                 button.button { "Filter" }
             }
-            div id="live" data-refresh="5" { (entries(&found.rows)) }
+            div id="live" data-refresh="5" { (entries(&found.rows, &requests)) }
             nav.pages aria-label="pages" {
                 @if asked.before.is_some() { a href="/audit" { "Newest" } }
                 @if let Some(older) = &older { a href=(older) rel="next" { "Older" } }

@@ -5,7 +5,7 @@ use super::draw::command::Form;
 use super::{form::VerifiedForm, problem::ErrorPage, room, rooms, viewer::Viewer};
 use crate::app::App;
 use crate::cards::{Card, Tone};
-use crate::commands::grammar::{AskLine, Line};
+use crate::commands::grammar::{AskLine, ParsedCommand};
 use crate::commands::{answer, completion, grammar, line, reply::Reply};
 use crate::config::Room;
 use actions::objects::{WORKLOADS, parse_target};
@@ -55,7 +55,7 @@ pub(super) async fn send(
         }
     };
     let closed = app.config.room(&place).and_then(|room| line::not_here(room, &parsed));
-    if let Line::Ask(parsed) = parsed
+    if let ParsedCommand::Ask(parsed) = parsed
         && parsed.dry_run
     {
         let (wrong, plan) = match closed {
@@ -64,7 +64,7 @@ pub(super) async fn send(
         };
         return Ok(draw(&app, &viewer, &name, values, wrong.as_ref(), plan).await?.into_response());
     }
-    let (_, whisper) = room::send(&app, &viewer, &place, given(KEY), &text).await?;
+    let whisper = room::send(&app, &viewer, &place, given(KEY), &text).await?.whisper;
     let wrong = whisper.as_ref().filter(|card| card.tone == Tone::Bad && grammar::takes_file(&name));
     // Show the form again after a mistake, so that a typed file is not lost.
     if wrong.is_some() {

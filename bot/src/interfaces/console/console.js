@@ -87,7 +87,7 @@
   // --- Buttons on cards.
   document.addEventListener("submit", async (event) => {
     const form = event.target;
-    if (!form.matches("form.click")) return;
+    if (!form.matches("form.click, form[data-in-place]")) return;
     event.preventDefault();
     if (form.classList.contains("busy")) return;
     form.classList.add("busy");
@@ -96,6 +96,7 @@
     tell([]);
     try {
       const said = await post(form, event.submitter);
+      if (said?.location) location.assign(said.location);
       if (said) {
         tell(said.notice ? [parse(said.notice)] : []);
         if (!said.notice) form.closest("details")?.removeAttribute("open");

@@ -2,7 +2,7 @@
 //! repeats them.
 
 use crate::app::App;
-use crate::commands::grammar::{self, Line, ParseContext};
+use crate::commands::grammar::{self, ParseContext, ParsedCommand};
 use crate::commands::line::access_of;
 use actions::policy::Who;
 use actions::query::Answer;
@@ -19,7 +19,7 @@ pub async fn ask(app: &App, who: &Who, words: &[&str], now: Timestamp) -> Result
     let (clusters, hidden) = app.clusters_for(who, now);
     let context = ParseContext { clusters: &clusters, hidden: &hidden, ..ParseContext::default() };
     let line = match grammar::parse(&grammar::join(&words), &context) {
-        Ok(Line::Query(line)) => line,
+        Ok(ParsedCommand::Query(line)) => line,
         Ok(_) => return Err("This is not a query.".into()),
         Err(card) => return Err(card.title),
     };

@@ -12,10 +12,11 @@ use super::viewer::Viewer;
 use super::{address, requests};
 use crate::app::App;
 use crate::cards::ButtonAction;
-use crate::cards::Card;
-use crate::commands::{grammar, line, people};
+use crate::cards::{Card, draw::refusal};
+use crate::commands::{answer::answer_line, grammar, line, people, reply::Reply};
 use crate::interfaces::api::auth::admit;
 use crate::workers::inbox::{self, Handled};
+use actions::query::queries;
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, header};
@@ -24,7 +25,7 @@ use jiff::Timestamp;
 use ledger::{Arrival, ChatEvent, Inbound, Notice, Place, RequestId, RoomMessage};
 use maud::Markup;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 const PAGE: u32 = 50;
 /// Maximum number of database queries for one page when a person may not read most messages.
@@ -127,6 +128,9 @@ pub(super) struct Say {
     text: String,
     /// The reason, which is added to the command.
     why: Option<String>,
+    /// Whether the command comes from a button on the page of an incident or a request.
+    #[serde(default)]
+    in_place: bool,
 }
 
 fn wants_json(headers: &HeaderMap) -> bool {
@@ -207,7 +211,10 @@ pub(super) async fn say(
             false => answered(&app, &viewer, &form.room, None).await,
         };
     }
-    let (line, whisper) = send(&app, &viewer, &place, &form.key, text).await?;
+    if form.in_place && wants_json(&headers) {
+        return Ok(Json(answer_in_place(&app, &viewer, &place, &form.key, text).await?).into_response());
+    }
+    let Sent { line, whisper, .. } = send(&app, &viewer, &place, &form.key, text).await?;
     if !wants_json(&headers) {
         return answered(&app, &viewer, &form.room, whisper).await;
     }
@@ -219,14 +226,57 @@ pub(super) async fn say(
     Ok(Json(json!({ "line": line, "whisper": whisper })).into_response())
 }
 
-/// Sends a command to a room. Returns the message with the command, and the private answer.
+/// Answers a button outside of a room: with a `notice` for its card, or with the `location` of the
+/// page that shows the result. Queries post nothing in the room.
+async fn answer_in_place(
+    app: &App,
+    viewer: &Viewer,
+    place: &Place,
+    sent: &str,
+    text: &str,
+) -> Result<Value, ErrorPage> {
+    let shown = |card: &Card| json!({ "notice": notice(card).into_string() });
+    let opened = |id: RequestId| json!({ "location": format!("/requests/{id}") });
+    let now = Timestamp::now();
+    if queries().iter().any(|query| text.split(' ').next() == Some(query.name())) {
+        check_length(text)?;
+        check_rate(app, viewer, text)?;
+        let key = key(viewer, sent)?;
+        let reply = answer_line(app, RequestId::new(), &viewer.actor, Some(place), &key, text, now).await?;
+        return Ok(match reply {
+            Reply::Request(request) => opened(request.id),
+            Reply::Refused(why) => shown(&refusal(&why)),
+            Reply::Public(card) | Reply::Private(card) => shown(&card),
+            Reply::PublicError(card) | Reply::PrivateError(card) => shown(&card),
+        });
+    }
+    let Sent { request, whisper, .. } = send(app, viewer, place, sent, text).await?;
+    let who = viewer.who();
+    Ok(match (whisper, request) {
+        (Some(card), _) => shown(&card),
+        (None, Some(id)) if app.view_for(&who, id, now).await?.is_some() => opened(id),
+        _ => json!({ "location": address::room(place.room()) }),
+    })
+}
+
+/// The result of sending a command to a room.
+pub(super) struct Sent {
+    /// The id of the message with the command.
+    line: i64,
+    /// The id that a request has if the command created one. `None` for a repeated form.
+    request: Option<RequestId>,
+    /// The private answer.
+    pub whisper: Option<Card>,
+}
+
+/// Sends a command to a room.
 pub(super) async fn send(
     app: &App,
     viewer: &Viewer,
     place: &Place,
     sent: &str,
     text: &str,
-) -> Result<(i64, Option<Card>), ErrorPage> {
+) -> Result<Sent, ErrorPage> {
     let key = key(viewer, sent)?;
     check_length(text)?;
     let now = Timestamp::now();
@@ -236,7 +286,8 @@ pub(super) async fn send(
     let guard = json!(line::guard(app, place, text));
     let shown = people::without_code(text);
     let line = app.ledger.room_line(&key, place, &viewer.actor, shown, &guard, now).await?;
-    Ok((line, handle(app, inbound).await?))
+    let request = inbound.as_ref().map(|inbound| RequestId(inbound.id.0));
+    Ok(Sent { line, request, whisper: handle(app, inbound).await? })
 }
 
 /// Returns the room's page after a command, for browsers without JavaScript.

@@ -54,7 +54,8 @@ impl Failures {
             all.retain(|_, (_, since)| now.duration_since(*since) < WINDOW);
         }
         if all.len() >= MOST_NETWORKS && !all.contains_key(&from) {
-            // So many networks indicate an attack. Clear all counters to limit the memory use.
+            // The map is still full of recent failures, which suggests an attack. Forget them all,
+            // so that the map cannot grow without limit.
             all.clear();
         }
         let entry = all.entry(from).or_insert((0, now));

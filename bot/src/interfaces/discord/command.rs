@@ -124,7 +124,7 @@ fn covers(there: &Value, wanted: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::grammar::{Line, ParseContext, parse};
+    use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 
     fn given(pairs: &[(&str, &str)]) -> FilledOptions {
         FilledOptions {
@@ -144,7 +144,7 @@ mod tests {
             (NAMESPACE, "shop"),
         ]);
         let clusters = ["prod-eu".to_string()];
-        let Ok(Line::Ask(ask)) =
+        let Ok(ParsedCommand::Ask(ask)) =
             parse(&line(&options), &ParseContext { clusters: &clusters, ..ParseContext::default() })
         else {
             panic!("{} parses", line(&options))

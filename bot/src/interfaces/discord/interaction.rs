@@ -28,6 +28,8 @@ pub struct Interaction {
     /// The token for responses, valid for 15 minutes.
     pub token: String,
     pub from: Sender,
+    /// The id of the channel of a thread, or of the category of a channel. Otherwise empty.
+    pub parent: String,
     pub used: Used,
 }
 
@@ -90,7 +92,7 @@ struct Payload {
     guild_id: String,
     #[serde(default, deserialize_with = "id")]
     channel_id: String,
-    channel: Option<HasId>,
+    channel: Option<Channel>,
     member: Option<GuildMember>,
     user: Option<HasId>,
     data: Option<Data>,
@@ -100,6 +102,14 @@ struct Payload {
 struct HasId {
     #[serde(deserialize_with = "id")]
     id: String,
+}
+
+#[derive(Deserialize)]
+struct Channel {
+    #[serde(deserialize_with = "id")]
+    id: String,
+    #[serde(default, deserialize_with = "id")]
+    parent_id: String,
 }
 
 #[derive(Deserialize)]
@@ -166,6 +176,7 @@ fn check(payload: Payload) -> Result<Incoming, InvalidInteraction> {
     }
     let user = payload.member.map(|member| member.user).or(payload.user);
     let user = user.map(|user| user.id).unwrap_or_default();
+    let parent = payload.channel.as_ref().map(|channel| channel.parent_id.clone()).unwrap_or_default();
     let channel = if payload.channel_id.is_empty() {
         payload.channel.map(|channel| channel.id).unwrap_or_default()
     } else {
@@ -199,7 +210,8 @@ fn check(payload: Payload) -> Result<Incoming, InvalidInteraction> {
         _ => return Err(InvalidInteraction::Unknown(payload.kind)),
     };
     let from = Sender { guild, channel, user };
-    Ok(Incoming::Interaction(Box::new(Interaction { id: payload.id, token: payload.token, from, used })))
+    let interaction = Interaction { id: payload.id, token: payload.token, from, parent, used };
+    Ok(Incoming::Interaction(Box::new(interaction)))
 }
 
 /// Returns the text of an input, or `None` if it is blank.

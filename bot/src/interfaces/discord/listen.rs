@@ -8,10 +8,10 @@ use super::pending::UnstoredEvents;
 use super::receive::{self, Received};
 use super::rest::Failed;
 use super::session::SessionState;
-use super::{command, gateway};
-use crate::{app::App, commands::files, workers::inbox};
+use super::{command, gateway, thread};
+use crate::{cards::draw, commands::files, workers::inbox};
 use jiff::Timestamp;
-use ledger::{Arrival, ChatEvent, GatewaySession, Inbound, Lease, LedgerError};
+use ledger::{Arrival, ChatEvent, GatewaySession, Inbound, Lease};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -262,7 +262,7 @@ async fn on_message(discord: &Discord, written: UserMessage) {
     let event = files::event(text, files);
     let mut delay = Duration::from_millis(200);
     for _ in 0..ATTEMPTS {
-        match store_message(app, &id, &from, &event).await {
+        match store_message(discord, &id, &from, &event).await {
             Ok(Some(inbound)) => return inbox::spawn(app, inbound),
             Ok(None) => return,
             Err(error) => {
@@ -275,19 +275,22 @@ async fn on_message(discord: &Discord, written: UserMessage) {
     tracing::error!(message.id = id, "a message could not be stored and is lost; its author gets no answer");
 }
 
-/// Stores a message in the inbox. Returns `None` if the inbox already contains it.
+/// Stores a message in the inbox. Returns `None` if the inbox already contains it, or if its thread
+/// takes no commands.
 async fn store_message(
-    app: &App,
+    discord: &Discord,
     id: &str,
     from: &Sender,
     event: &ChatEvent,
-) -> Result<Option<Inbound>, LedgerError> {
-    let arrival = Arrival {
-        key: format!("discord:{id}"),
-        actor: receive::actor(app, from).await?,
-        place: from.place(),
-        event: event.clone(),
-        reply_to: None,
-    };
-    app.ledger.receive(&arrival, &app.worker, inbox::LEASE, Timestamp::now()).await
+) -> anyhow::Result<Option<Inbound>> {
+    let (app, key, place) = (&discord.app, format!("discord:{id}"), from.place());
+    let actor = receive::actor(app, from).await?;
+    // Strangers cause no calls to Discord. The inbox refuses and limits their commands.
+    let is_known = app.gate.who(&actor).await?.is_some();
+    if is_known && thread::is_closed_for_message(discord, from).await? {
+        app.ledger.say(&key, &place, None, &draw::json(&thread::refusal())).await?;
+        return Ok(None);
+    }
+    let arrival = Arrival { key, actor, place, event: event.clone(), reply_to: None };
+    Ok(app.ledger.receive(&arrival, &app.worker, inbox::LEASE, Timestamp::now()).await?)
 }

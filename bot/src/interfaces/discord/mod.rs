@@ -17,6 +17,7 @@ mod deliver;
 mod draw;
 mod endpoint;
 mod escape;
+mod failure;
 mod gateway;
 pub mod interaction;
 mod listen;
@@ -29,6 +30,7 @@ mod response;
 mod rest;
 mod session;
 pub mod signature;
+mod thread;
 
 use crate::{app::App, workers::outbox};
 use api::Api;

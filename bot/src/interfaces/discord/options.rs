@@ -39,8 +39,8 @@ pub struct RawOption {
 }
 
 impl FilledOptions {
-    /// Flattens nested options. Petrel registers no subcommands, but accepts them: their names become
-    /// the beginning of the command.
+    /// Flattens nested options. Petrel registers no subcommands, but accepts them: their names
+    /// become the beginning of the command.
     pub fn new(raw: Vec<RawOption>) -> FilledOptions {
         let mut options = FilledOptions::default();
         let mut rest = raw;

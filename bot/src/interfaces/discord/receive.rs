@@ -8,7 +8,7 @@
 
 use super::interaction::{Interaction, Sender, Used};
 use super::response::{self, Acknowledged, ReplyTarget};
-use super::{choices, command};
+use super::{choices, command, thread};
 use crate::app::App;
 use crate::cards::{Card, draw};
 use crate::commands::line::{self, ExpectedAudience};
@@ -65,8 +65,11 @@ pub async fn actor(app: &App, from: &Sender) -> Result<Actor, LedgerError> {
 /// Stores an interaction and returns the response. If this fails, the caller must not acknowledge
 /// the interaction.
 pub async fn receive(app: &App, interaction: Interaction, now: Timestamp) -> Result<Received, LedgerError> {
-    let Interaction { id, token, from, used } = interaction;
+    let Interaction { id, token, from, parent, used } = interaction;
     let address = |path: &str| app.config.address(path);
+    if !matches!(used, Used::Completion(_)) && thread::is_closed(&app.config, &from, &parent) {
+        return Ok(Received::only(response::private(&thread::refusal(), &address)));
+    }
     let (place, actor) = (from.place(), actor(app, &from).await?);
     let event = match used {
         Used::Completion(options) => {

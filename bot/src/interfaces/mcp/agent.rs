@@ -6,7 +6,7 @@ use crate::{
     cards::{Card, Tone, draw, request},
     commands::{
         answer::answer_line,
-        grammar::{AskLine, Line, attached, parse},
+        grammar::{AskLine, ParsedCommand, attached, parse},
         line::{ask_from_person, context},
         reply::{Caller, CommandResult, Reply, Stop},
     },
@@ -116,7 +116,7 @@ impl Agent {
         let who = who.ok_or_else(|| app.gate.stranger(&self.actor))?;
         let clusters = app.clusters_for(&who, now);
         let line = match parse(command, &context(app, None, &clusters)) {
-            Ok(Line::Ask(line)) if !line.break_glass && !line.dry_run => line,
+            Ok(ParsedCommand::Ask(line)) if !line.break_glass && !line.dry_run => line,
             Ok(_) => {
                 return Ok(wrong(
                     "plan_change needs a command that changes a cluster. Do not use break-glass or --dry-run.",

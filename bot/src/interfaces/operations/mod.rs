@@ -20,7 +20,7 @@ use axum::{
     routing::post,
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
-use object::SIGNATURE;
+use object::{ENDED, SIGNATURE};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -121,7 +121,10 @@ async fn created(app: &App, cluster: &str, request: &Value) -> Result<Value, Str
 fn changed(request: &Value) -> Result<Value, String> {
     let (new, old) = (&request["object"], &request["oldObject"]);
     let signature = |object: &Value| object["metadata"]["annotations"][SIGNATURE].clone();
-    match new["spec"] == old["spec"] && signature(new) == signature(old) {
+    // Without this label, Petrel would request a refused change again, in its creator's name.
+    let has_ended = |object: &Value| !object["metadata"]["labels"][ENDED].is_null();
+    let is_revived = has_ended(old) && !has_ended(new);
+    match new["spec"] == old["spec"] && signature(new) == signature(old) && !is_revived {
         true => Ok(Value::Null),
         false => Err("an Operation cannot be changed; delete it, and create another one".into()),
     }

@@ -14,6 +14,8 @@ pub const OLD_API: &str = "petrel.dev/v1alpha1";
 pub const SIGNATURE: &str = "petrel.dev/signature";
 /// Name of the finalizer that keeps a deleted object until its request has ended.
 pub const FINALIZER: &str = "petrel.dev/request";
+/// Label of objects whose request has ended. Petrel lists only objects without this label.
+pub const ENDED: &str = "petrel.dev/ended";
 
 /// A verified `Operation` object: the person, and the command.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,10 +1,12 @@
-//! Checks requests, votes, answers and runs: their signatures, and whether they match the audit
-//! log.
+//! Checks requests, votes, answers, runs and steps: their signatures, and whether they match the
+//! audit log.
 
 use super::found::{AuditResult, Fault};
 use super::read::SharedSnapshot;
 use crate::store::rows::read;
 use crate::store::signed::SignedApproval;
+use crate::store::step_row::StepRow;
+use crate::store::time::timestamp;
 use crate::{
     Decision, Ledger, Request, RequestId, RequestState, Result, RunId, Tally, Verdict, Vote, sql, tally,
 };
@@ -12,6 +14,7 @@ use futures::TryStreamExt;
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use sqlx::PgConnection;
 
 const COMPARE: &str = "compare requests with the audit log";
 
@@ -22,6 +25,7 @@ struct ApprovedRun {
     revision: u32,
     approval: String,
     start_by: Option<Timestamp>,
+    verified_signature: Option<String>,
 }
 
 /// An entry of the audit log about a request.
@@ -80,15 +84,27 @@ fn is_approved(request: &Request, votes: &[Vote]) -> bool {
     }
 }
 
+/// Returns the time from which all new requests have signed steps and successes. Replicas of the
+/// version before migration 0165 get one day to stop. The serving role can change neither this time
+/// nor the signed time of a request.
+async fn signed_since(conn: &mut PgConnection) -> Result<Timestamp> {
+    let query = sqlx::query_scalar(
+        "select installed_on + interval '1 day' from _sqlx_migrations where version = 165",
+    );
+    query.fetch_one(conn).await.map(timestamp).map_err(sql(COMPARE))
+}
+
 impl Ledger {
     /// Adds a fault for each request whose signature is invalid or whose state does not match the
-    /// log. Does the same for votes, answers and runs. Keeps one request in memory at a time.
+    /// log. Does the same for votes, answers, runs and steps. Keeps one request in memory at a time.
     pub(super) async fn compare_rows(
         &self,
         snapshots: &SharedSnapshot,
         found: &mut AuditResult,
     ) -> Result<()> {
         let mut conn = snapshots.join().await?;
+        let signed_since = signed_since(&mut conn).await?;
+        let mut too_old = 0;
         let mut requests = sqlx::query!(
             r#"select r.id, row_to_json(r)::text as "request!",
                 (select count(*) from vote v where v.request = r.id) as "vote_count!",
@@ -96,6 +112,8 @@ impl Ledger {
                 (select count(*) from answer a where a.request = r.id) as "answer_count!",
                 (select coalesce(json_agg(a), '[]')::text from answer a where a.request = r.id) as "answers!",
                 (select coalesce(json_agg(u), '[]')::text from run u where u.request = r.id) as "runs!",
+                (select count(*) from run u join step s on s.run = u.id where u.request = r.id) as "step_count!",
+                (select coalesce(json_agg(s), '[]')::text from run u join step s on s.run = u.id where u.request = r.id) as "steps!",
                 (select coalesce(json_agg(json_build_object('kind', e.kind, 'actor', e.actor, 'body', e.body) order by e.id), '[]')::text
                     from entry e where e.request = r.id
                         and (e.kind in ('vote.approved', 'vote.denied', 'run.answered') or position('"state"' in e.body::text) > 0)) as "entries!"
@@ -155,6 +173,27 @@ impl Ledger {
                     fault(format!("nobody approved its run {}", run.id));
                 }
             }
+            // Without this signature, `verified` has no effect. Only a wrong one is a fault.
+            for run in &runs {
+                let is_wrong = |signature: &str| !self.keys.verify("verified", &run.id, signature);
+                if run.verified_signature.as_deref().is_some_and(is_wrong) {
+                    fault(format!("Petrel did not sign the verification of its run {}", run.id));
+                }
+            }
+            let steps: Vec<StepRow> = self.readable_rows("step", &row.steps);
+            let signed = steps.iter().filter(|step| step.signature.is_some() && self.is_signed_step(step));
+            let unsigned_steps = row.step_count - signed.count() as i64;
+            let is_unsigned_success = request.state == RequestState::Succeeded && !request.has_succeeded;
+            if request.created_at < signed_since {
+                too_old += u64::from(unsigned_steps > 0 || is_unsigned_success);
+            } else {
+                if unsigned_steps > 0 {
+                    fault(format!("{unsigned_steps} of its steps are not signed by Petrel"));
+                }
+                if is_unsigned_success {
+                    fault("Petrel did not sign its success".into());
+                }
+            }
             // Log entries about claims and about the start of verification contain no state.
             let decided = matches!(
                 request.state,
@@ -172,6 +211,7 @@ impl Ledger {
             }
         }
         drop(requests);
+        found.old_unsigned = too_old;
         let mut missing = sqlx::query!(
             r#"select request as "request!", body::text as "body!" from entry e
                where kind = 'request.submitted' and request is not null

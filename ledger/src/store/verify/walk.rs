@@ -93,6 +93,7 @@ impl Walk {
                 head: String::new(),
                 unsealed_total: 0,
                 unsealed: Vec::new(),
+                old_unsigned: 0,
                 faults_total: 0,
                 faults: Vec::new(),
             },

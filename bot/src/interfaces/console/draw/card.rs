@@ -150,12 +150,14 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
 /// Draws the buttons that send a command.
 pub fn commands(card: &Card, clicks: &Clicks) -> Markup {
     let lines = card.buttons.iter().filter_map(|button| Some((button, button.line.as_deref()?)));
-    html! { @for (button, line) in lines { (command(button, line, clicks)) } }
+    html! { @for (button, line) in lines { (command(button, line, clicks, false)) } }
 }
 
-fn command(button: &Button, line: &str, clicks: &Clicks) -> Markup {
+/// Draws a button that sends a command. With `in_place`, the script shows the answer on the card.
+fn command(button: &Button, line: &str, clicks: &Clicks, in_place: bool) -> Markup {
     html! {
-        form.command method="post" action="/say" autocomplete="off" {
+        form.command method="post" action="/say" autocomplete="off" data-in-place[in_place] {
+            @if in_place { input type="hidden" name="in_place" value="true"; }
             input type="hidden" name="csrf" value=(clicks.csrf);
             input type="hidden" name="key" value=(Uuid::new_v4().simple());
             input type="hidden" name="room" value=(clicks.room);
@@ -289,7 +291,7 @@ fn style(button: &Button) -> &'static str {
 fn button(button: &Button, card: &Card, clicks: &Clicks, notice: Option<&Card>) -> Markup {
     let style = style(button);
     if let Some(line) = &button.line {
-        return command(button, line, clicks);
+        return command(button, line, clicks, clicks.from != "room" && card.request.is_some());
     }
     let here = format!("/{}s/", clicks.from);
     if button.id == "details" && card.link.as_ref().is_some_and(|link| link.starts_with(&here)) {

@@ -91,7 +91,7 @@ pub fn request(
             }
             section aria-labelledby="entries" {
                 h2 id="entries" { "Audit log" }
-                (self::entries(entries))
+                (self::entries(entries, &[]))
             }
         }
     }
@@ -266,8 +266,9 @@ fn steps(key: &str, steps: &[MaskedStep], target: &Target) -> Markup {
     }
 }
 
-/// Lists entries of the audit log with their position in the hash chain.
-pub fn entries(entries: &[Entry]) -> Markup {
+/// Lists entries of the audit log with their position in the hash chain. An entry about one of
+/// `requests` names its change and target, and an entry about a query names the command.
+pub fn entries(entries: &[Entry], requests: &[Request]) -> Markup {
     html! {
         div.scroll tabindex="0" role="group" aria-label="audit log entries" {
             table.entries.rows {
@@ -287,6 +288,12 @@ pub fn entries(entries: &[Entry]) -> Markup {
                                 code { (visible::line(&entry.kind)) }
                                 @if let Some(request) = entry.request {
                                     " " a href={ "/requests/" (request) } { (request.short()) }
+                                }
+                                @if let Some(request) = requests.iter().find(|one| Some(one.id) == entry.request) {
+                                    p { (visible::line(&draw::title(request))) }
+                                    p.small { (visible::line(&request.plan.target.to_string())) }
+                                } @else if let (None, Some(line)) = (entry.request, entry.body["line"].as_str()) {
+                                    p.small { (visible::line(line)) }
                                 }
                             }
                             td { (visible::line(&entry.actor)) }

@@ -1,0 +1,88 @@
+//! Decides who may cancel a request, and cancels it.
+
+use super::stored::with_facts;
+use super::{Gate, stranger};
+use crate::policy::{Policy, Who};
+use crate::secret::hide_typed;
+use crate::{identity, trace};
+use jiff::Timestamp;
+use ledger::{Actor, Ask, Decided, Decision, LedgerError, Refusal, Request, RequestId};
+use serde_json::json;
+use tracing::{Instrument, debug_span};
+
+impl Gate {
+    /// Cancels a request. The requester and possible approvers may do that.
+    /// If no approval was needed, everybody who may make the same request can also cancel it.
+    pub async fn cancel(
+        &self,
+        request: RequestId,
+        actor: &Actor,
+        why: Option<&str>,
+        now: Timestamp,
+    ) -> Result<Decided, LedgerError> {
+        let why = why.map(hide_typed);
+        let span = trace::part_of(request, debug_span!("cancel"));
+        let outcome = self.try_cancel(request, actor, why.as_deref(), now).instrument(span).await?;
+        if let Decided::Refused(refusal) = &outcome {
+            self.refused("cancel.refused", actor, request, json!({ "why": why, "refusal": refusal }), now)
+                .await?;
+        }
+        Ok(outcome)
+    }
+
+    async fn try_cancel(
+        &self,
+        request: RequestId,
+        actor: &Actor,
+        why: Option<&str>,
+        now: Timestamp,
+    ) -> Result<Decided, LedgerError> {
+        let policy = self.policy.current();
+        let Some(who) = identity::who(&policy, &self.ledger, actor).await? else {
+            return Ok(Decided::Refused(stranger(&policy, actor)));
+        };
+        let Some(view) = self.ledger.view(request).await? else {
+            return Ok(Decided::Refused(Refusal::NoSuchRequest));
+        };
+        if let Err(refusal) = self.may_cancel(&policy, &who, actor, &view.request, now) {
+            return Ok(Decided::Refused(refusal));
+        }
+        self.ledger.cancel(request, actor, why, now).await
+    }
+
+    pub(super) fn may_cancel(
+        &self,
+        policy: &Policy,
+        who: &Who,
+        actor: &Actor,
+        request: &Request,
+        now: Timestamp,
+    ) -> Result<(), Refusal> {
+        let asker = &request.ask.person;
+        if who.person == *asker {
+            return Ok(());
+        }
+        match &request.decision {
+            Decision::Needs { quorum, .. } => {
+                policy.may_vote(who, asker, quorum).map_err(|_| Refusal::Policy {
+                    reason: format!(
+                        "Only {asker}, who asked for it, or someone in {} may cancel this.",
+                        quorum.groups.join(" or ")
+                    ),
+                })
+            }
+            Decision::Allow { .. } | Decision::Refuse { .. } => {
+                let ask = Ask { actor: actor.clone(), person: who.person.clone(), ..request.ask.clone() };
+                let decision = with_facts(&self.clusters, who, &ask, &request.plan, now, |facts| {
+                    policy.decide(facts).decision
+                });
+                let refused = Refusal::Policy {
+                    reason: format!(
+                        "Only {asker}, who asked for it, or someone who may request it too can cancel this."
+                    ),
+                };
+                if matches!(decision, Decision::Refuse { .. }) { Err(refused) } else { Ok(()) }
+            }
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Decides whether and when the outbox tries again after an error of Discord.
+
+use super::rest::Failed;
+use crate::interfaces::platform::Undelivered;
+use std::time::Duration;
+
+/// The delay after a missing permission. It doubles with each attempt.
+const FIRST_DELAY: Duration = Duration::from_secs(60);
+const LONGEST_DELAY: Duration = Duration::from_secs(3_600);
+/// Discord's error code `Unknown Message`: somebody has deleted the message.
+pub(super) const UNKNOWN_MESSAGE: u64 = 10_008;
+/// Discord's error code `Cannot edit a message authored by another user`: the message belongs to a
+/// bot that this one has replaced.
+const FOREIGN_MESSAGE: u64 = 50_005;
+/// Discord's error code `Cannot send messages to this user`.
+pub(super) const NO_DIRECT_MESSAGES: u64 = 50_007;
+
+pub(super) fn undelivered(failed: &Failed, attempts: u32) -> Undelivered {
+    let delay = FIRST_DELAY.saturating_mul(1 << attempts.min(6)).min(LONGEST_DELAY);
+    match failed {
+        Failed::Limited(wait) => Undelivered::paced(*wait),
+        // Keep retrying for a day, so that an operator has time to replace the bot's token.
+        Failed::Token(wait) => Undelivered { after: Some(*wait), ..Undelivered::later(failed) },
+        Failed::Refused { status: 401, webhook: false, .. } => {
+            Undelivered { after: Some(delay), ..Undelivered::later(failed) }
+        }
+        Failed::Refused { status: 401, .. } => {
+            Undelivered { after: Some(delay), ..Undelivered::blocked(failed) }
+        }
+        Failed::Refused { code: NO_DIRECT_MESSAGES, .. } => Undelivered::closed(failed),
+        Failed::Refused { code: FOREIGN_MESSAGE, .. } => Undelivered::gone(failed),
+        Failed::Refused { status: 403, .. } => {
+            let advice =
+                "give the bot View Channel, Send Messages, Embed Links and Read Message History there";
+            Undelivered { after: Some(delay), ..Undelivered::blocked(format!("{failed}; {advice}")) }
+        }
+        // Discord is still processing the initial response, so retry soon.
+        Failed::Refused { status: 404, webhook: true, .. } => {
+            Undelivered { after: Some(Duration::from_millis(300)), ..Undelivered::later(failed) }
+        }
+        Failed::Refused { code: UNKNOWN_MESSAGE, .. } => Undelivered::gone(failed),
+        // Somebody has deleted the channel.
+        Failed::Refused { status: 404, .. } => Undelivered::blocked(failed),
+        Failed::Refused { .. } | Failed::Lost { .. } => Undelivered::later(failed),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::interfaces::platform::FailureKind;
+
+    #[test]
+    fn a_missing_permission_is_retried_less_and_less_often_and_named() {
+        let refused = Failed::Refused {
+            what: "post a message",
+            status: 403,
+            code: 50_013,
+            webhook: false,
+            message: "Missing Permissions".into(),
+        };
+        let waits: Vec<u64> = [0, 1, 5, 9, 99]
+            .map(|attempts| undelivered(&refused, attempts).after.unwrap().as_secs())
+            .to_vec();
+        assert_eq!(waits, [60, 120, 1_920, 3_600, 3_600]);
+        assert!(undelivered(&refused, 0).why.contains("Send Messages"));
+        let lost = Failed::Lost { what: "post a message", why: "reset".into() };
+        assert_eq!(undelivered(&lost, 0).after, None, "the outbox chooses the delay");
+    }
+
+    #[test]
+    fn a_new_token_or_another_bot_delivers_the_cards_of_the_old_one() {
+        let refused = |status, code| {
+            let (what, message) = ("edit a message", String::new());
+            Failed::Refused { what, status, code, webhook: false, message }
+        };
+        for failed in [refused(401, 0), Failed::Token(FIRST_DELAY)] {
+            let undelivered = undelivered(&failed, 0);
+            assert_eq!((undelivered.kind, undelivered.after), (FailureKind::Later, Some(FIRST_DELAY)));
+        }
+        assert_eq!(undelivered(&refused(403, FOREIGN_MESSAGE), 0).kind, FailureKind::Gone);
+    }
+}

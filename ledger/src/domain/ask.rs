@@ -1,0 +1,61 @@
+//! The input of a request.
+
+use crate::{Actor, Person, Place, Target};
+use jiff::Timestamp;
+use serde_json::Value;
+
+/// What somebody asked for, before planning.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Ask {
+    /// The idempotency key of the caller. Submitting it again returns the same request.
+    pub key: String,
+    pub actor: Actor,
+    /// The person behind the identity. Machines also have a name here.
+    pub person: Person,
+    /// The chat room that shows the card first. `None` for the API.
+    pub place: Option<Place>,
+    /// The command as the person typed it.
+    pub line: String,
+    pub action: String,
+    pub parameters: Value,
+    pub target: Target,
+    pub why: Option<String>,
+    /// The number of the ticket that explains the change.
+    pub ticket: Option<String>,
+    /// Whether the person asked with `break-glass`. The policy has special rules for that.
+    pub break_glass: bool,
+    /// Whether to plan and show the change without executing it.
+    pub dry_run: bool,
+    /// Why a person must approve the request even if the policy allows it. For example, Petrel
+    /// proposed it during an alert storm.
+    pub with_person: Option<String>,
+    /// The planned start. The run must start within [`crate::APPROVAL_LASTS_S`] after this time.
+    pub not_before: Option<Timestamp>,
+}
+
+impl Ask {
+    /// Returns the name of the person who started the pipeline that asks for an approval.
+    pub fn started_by(&self) -> Option<&str> {
+        self.parameters["started_by"].as_str()
+    }
+
+    /// Creates an `Ask` without options. The gate later sets the person behind the actor.
+    pub fn new(key: String, actor: Actor, action: &str, target: Target) -> Ask {
+        Ask {
+            key,
+            person: Person(actor.to_string()),
+            actor,
+            place: None,
+            line: String::new(),
+            action: action.to_string(),
+            parameters: serde_json::json!({}),
+            target,
+            why: None,
+            ticket: None,
+            break_glass: false,
+            dry_run: false,
+            with_person: None,
+            not_before: None,
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Attacks on runs and their steps with the password of the serving role.
+
+use crate::hostile::{refused, write};
+use crate::sealing::verify;
+use crate::support::*;
+use jiff::{SignedDuration, Timestamp};
+use ledger::*;
+use serde_json::json;
+
+#[tokio::test]
+async fn a_forged_approval_runs_nothing_and_does_not_block_the_queue() {
+    let (ledger, pool) = fresh_with_sql("hostileapproval").await;
+    let waits = submitted(&ledger, "waits", needs(1)).await;
+    let honest = submitted(&ledger, "honest", allow()).await;
+    write(
+        &pool,
+        "update request set state = 'approved', note = 'approved by bob' where state = 'awaiting';
+         insert into run (id, request, revision, target, phase, queued_at, start_by, approval)
+         select gen_random_uuid(), request.id, 1, request.target, 'act', '2000-01-01', request.expires_at, run.approval
+         from request, run where request.id <> run.request",
+    )
+    .await;
+    let mut claims = Vec::new();
+    while claims.is_empty() {
+        claims = ledger.claim_runs("w", LEASE, 1, at(2)).await.unwrap();
+    }
+    assert_eq!(claims[0].request.id, honest.id);
+    let view = ledger.view(waits.id).await.unwrap().unwrap();
+    assert_eq!((view.request.state, view.steps.len()), (RequestState::Failed, 0));
+    assert!(view.request.note.unwrap().contains("directly into the database"));
+    let filter = EntryFilter { request: Some(waits.id), limit: 1, ..EntryFilter::default() };
+    assert_eq!(ledger.entries(&filter).await.unwrap()[0].kind, "request.forged");
+}
+
+#[tokio::test]
+async fn a_forged_run_that_waits_gets_no_approval() {
+    let (ledger, pool) = fresh_with_sql("hostilewait").await;
+    let forged = submitted(&ledger, "waits", needs(1)).await;
+    let extended = crate::waiting::frozen(&ledger).await;
+    write(
+        &pool,
+        "update request set expires_at = expires_at + interval '1 day' where state = 'approved';
+         update request set state = 'approved' where state = 'awaiting';
+         insert into run (id, request, revision, target, phase, queued_at, start_by, approval, waits_for)
+         select gen_random_uuid(), request.id, 1, request.target, 'act', now(), request.expires_at, run.approval, 'x'
+         from request, run where request.id <> run.request",
+    )
+    .await;
+    for request in [forged, extended] {
+        ledger.reconsider(request.id, &Start::Below(Vec::new()), at(2)).await.unwrap();
+        let note = ledger.view(request.id).await.unwrap().unwrap().request.note;
+        assert!(note.unwrap().contains("directly into the database"));
+    }
+    assert!(ledger.claim_runs("w", LEASE, 9, at(3)).await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn a_forged_step_ends_its_run() {
+    let (ledger, pool) = fresh_with_sql("hostilestep").await;
+    let request = submitted(&ledger, "web", allow()).await;
+    let fence = ledger.claim_runs("w", LEASE, 1, at(1)).await.unwrap().remove(0).fence;
+    ledger.intend_step(&fence, Phase::Act, 0, &json!({}), at(2)).await.unwrap();
+    ledger.release_run(&fence).await.unwrap();
+    assert!(refused(&pool, "update step set index = 9").await.contains("permission denied"));
+    write(&pool, r#"update step set state = 'done', outcome = '{"answer": "chosen"}', ended_at = now()"#)
+        .await;
+    assert!(ledger.claim_runs("w", LEASE, 1, at(3)).await.unwrap().is_empty());
+    assert_eq!(ledger.view(request.id).await.unwrap().unwrap().request.state, RequestState::Unknown);
+}
+
+#[tokio::test]
+async fn a_forged_verification_does_not_count() {
+    let (ledger, pool) = fresh_with_sql("hostileverified").await;
+    submitted(&ledger, "web", allow()).await;
+    let fence = ledger.claim_runs("w", LEASE, 1, at(1)).await.unwrap().remove(0).fence;
+    ledger.begin_verify(&fence, at(60), at(2)).await.unwrap();
+    ledger.release_run(&fence).await.unwrap();
+    write(&pool, "update run set verified = true").await;
+    assert!(!ledger.claim_runs("w", LEASE, 1, at(3)).await.unwrap()[0].run.verified);
+}
+
+#[tokio::test]
+async fn nobody_can_remove_a_cancellation_or_extend_the_time_for_votes() {
+    let (ledger, pool) = fresh_with_sql("hostilekeep").await;
+    submitted(&ledger, "waits", needs(1)).await;
+    let request = submitted(&ledger, "web", allow()).await;
+    let fence = ledger.claim_runs("w", LEASE, 1, at(1)).await.unwrap().remove(0).fence;
+    cancel(&ledger, request.id, "ann", None, at(2)).await.unwrap();
+    for statement in [
+        "update request set cancel = null where state = 'running'",
+        "update request set expires_at = expires_at + interval '1 day' where state = 'awaiting'",
+    ] {
+        assert!(refused(&pool, statement).await.contains("never change"), "{statement}");
+    }
+    write(&pool, "update request set cancel_signature = 'x' where state = 'running'").await;
+    assert!(ledger.heartbeat(&fence, LEASE).await.unwrap().is_some(), "the run still stops");
+}
+
+#[tokio::test]
+async fn a_forged_success_does_not_count() {
+    let (ledger, pool) = fresh_with_sql("hostilesuccess").await;
+    let honest = submitted(&ledger, "honest", allow()).await;
+    let fence = ledger.claim_runs("w", LEASE, 1, at(1)).await.unwrap().remove(0).fence;
+    ledger.begin_verify(&fence, at(60), at(2)).await.unwrap();
+    ledger.end_run(&fence, &Ended::Succeeded, at(3)).await.unwrap();
+    let forged = submitted(&ledger, "forged", allow()).await;
+    write(
+        &pool,
+        "update request set state = 'running', expires_at = null where state = 'approved';
+         update request set state = 'verifying' where state = 'running';
+         update request set state = 'succeeded', success_signature = (select max(success_signature) from request)
+         where state = 'verifying'",
+    )
+    .await;
+    let has_succeeded = async |id| ledger.view(id).await.unwrap().unwrap().request.has_succeeded;
+    assert!(has_succeeded(honest.id).await && !has_succeeded(forged.id).await);
+}
+
+#[tokio::test]
+async fn a_forged_cancellation_names_nobody() {
+    let (ledger, pool) = fresh_with_sql("hostilecancel").await;
+    submitted(&ledger, "web", allow()).await;
+    let claim = ledger.claim_runs("w", LEASE, 1, at(1)).await.unwrap().remove(0);
+    write(&pool, "update request set cancel = 'console:bob', cancel_signature = ask_signature").await;
+    let by = ledger.heartbeat(&claim.fence, LEASE).await.unwrap();
+    assert_eq!(by.as_ref().map(Actor::as_str), Some("database:unknown"));
+    let ended = ledger.end_run(&claim.fence, &Ended::Failed("no".into()), at(2)).await.unwrap();
+    assert_eq!(ended.state, RequestState::Failed, "the run still ends");
+}
+
+#[tokio::test]
+async fn verification_names_forged_steps_and_successes_and_only_counts_old_ones() {
+    let (ledger, pool) = fresh_with_sql("hostileauditsteps").await;
+    let made = async |name: &str, hours: i64| {
+        let now = to_the_microsecond(Timestamp::now() + SignedDuration::from_hours(hours));
+        let request = Request::new(RequestId::new(), ask(name), shown(&plan(name)), allow(), "p".into(), now);
+        store(&ledger, &request, &plan(name)).await;
+        request
+    };
+    let new = made("new", 48).await;
+    let now = new.created_at;
+    let fence = ledger.claim_runs("w", LEASE, 1, now).await.unwrap().remove(0).fence;
+    ledger.intend_step(&fence, Phase::Act, 0, &json!({}), now).await.unwrap();
+    ledger.finish_step(&fence, Phase::Act, 0, StepState::Done, &json!({}), now).await.unwrap();
+    ledger.begin_verify(&fence, now, now).await.unwrap();
+    ledger.end_run(&fence, &Ended::Succeeded, now).await.unwrap();
+    let found = verify(&ledger).await;
+    assert_eq!((found.faults, found.old_unsigned), (vec![], 0));
+
+    made("old", -365 * 24).await;
+    write(
+        &pool,
+        "insert into step (run, phase, index, state, intent, intended_at)
+         select id, 'act', 1, 'intended', '{}', now() from run",
+    )
+    .await;
+    let found = verify(&ledger).await;
+    let what = "1 of its steps are not signed by Petrel".to_string();
+    assert_eq!((found.faults, found.old_unsigned), (vec![Fault::Unexplained { request: new.id, what }], 1));
+
+    let forged = made("forged", 48).await.id;
+    write(
+        &pool,
+        &format!(
+            "update run set verified_signature = approval where request = '{forged}';
+             update request set state = 'running', expires_at = null where id = '{forged}';
+             update request set state = 'verifying' where id = '{forged}';
+             update request set state = 'succeeded' where id = '{forged}'"
+        ),
+    )
+    .await;
+    let faults = format!("{:?}", verify(&ledger).await.faults);
+    for what in ["did not sign the verification", "did not sign its success"] {
+        assert!(faults.contains(what), "{what}: {faults}");
+    }
+}
