@@ -122,7 +122,7 @@ async fn delete(cluster: &Cluster, mut object: ObjectRef) -> Result<()> {
 }
 
 /// Adds keys to a Secret and keeps the others. Creates the Secret if it does not exist.
-pub async fn keep(
+pub async fn add_to_secret(
     cluster: &ClusterConfig,
     namespace: &str,
     name: &str,

@@ -15,7 +15,7 @@ pub use vote::Ballot;
 
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError};
 use crate::cluster::{Cluster, Clusters};
-use crate::policy::{Explained, Facts, Policy, PolicyHandle, RequestFacts, Who, refused_by, which};
+use crate::policy::{Explained, Facts, Policy, PolicyHandle, RequestFacts, Who, refused_by, suggestion};
 use crate::secret::hide_typed;
 use crate::{catalogue, cluster, gitops, identity, trace};
 use jiff::Timestamp;
@@ -380,5 +380,5 @@ fn stranger(policy: &Policy, actor: &Actor) -> Refusal {
 
 fn unknown_action(name: &str) -> Refusal {
     let known: Vec<&str> = catalogue::catalogue().iter().map(|action| action.name()).collect();
-    Refusal::Policy { reason: format!("There is no action '{name}'{}", which(name, &known)) }
+    Refusal::Policy { reason: format!("There is no action '{name}'{}", suggestion(name, &known)) }
 }

@@ -38,6 +38,7 @@ pub mod schema;
 pub mod script;
 pub mod secret;
 pub mod shorten;
+pub mod similar;
 pub mod trace;
 pub mod watcher;
 pub mod webhook;

@@ -11,8 +11,8 @@ use regex::Regex;
 use serde_json::Value;
 use std::time::Duration;
 
-const MOST_PODS: usize = 30;
-const MOST_BYTES: u32 = 512 << 10;
+const MAX_PODS: usize = 30;
+const MAX_BYTES: u32 = 512 << 10;
 /// How many container logs are read at the same time.
 const AT_ONCE: usize = 6;
 
@@ -35,13 +35,13 @@ pub async fn matching(
     pattern: &Regex,
 ) -> Result<Matching> {
     let pods = pods(cluster, namespace, kind, name).await?;
-    let lives: Vec<Life> = pods.iter().take(MOST_PODS).flat_map(lives).collect();
+    let lives: Vec<Life> = pods.iter().take(MAX_PODS).flat_map(lives).collect();
     let asked = lives.into_iter().map(|life| written(cluster, namespace, life, since));
     let texts: Vec<Option<String>> = stream::iter(asked).buffered(AT_ONCE).try_collect().await?;
-    let mut found = Matching { lines: 0, whole: pods.len() <= MOST_PODS };
+    let mut found = Matching { lines: 0, whole: pods.len() <= MAX_PODS };
     for text in texts.into_iter().flatten() {
         found.lines += text.lines().filter(|line| pattern.is_match(line)).count() as u64;
-        found.whole &= text.len() < MOST_BYTES as usize;
+        found.whole &= text.len() < MAX_BYTES as usize;
     }
     Ok(found)
 }
@@ -49,7 +49,7 @@ pub async fn matching(
 /// Returns the log of a container, or `None` if the container has no log.
 async fn written(cluster: &Cluster, namespace: &str, life: Life, since: Duration) -> Result<Option<String>> {
     let Life { pod, container, previous } = life;
-    match cluster.recent_logs(namespace, &pod, &container, previous, since, MOST_BYTES).await {
+    match cluster.recent_logs(namespace, &pod, &container, previous, since, MAX_BYTES).await {
         Ok(text) => Ok(Some(text)),
         Err(ClusterError::Invalid { .. } | ClusterError::NotFound { .. }) => Ok(None),
         Err(error) => Err(error),
@@ -62,7 +62,7 @@ pub async fn last(cluster: &Cluster, namespace: &str, pod: &str, lines: u32) -> 
     let seen = pods(cluster, namespace, "Pod", pod).await?;
     let Some(life) = seen.first().and_then(|pod| lives(pod).pop()) else { return Ok(Vec::new()) };
     let text = cluster
-        .logs(namespace, &life.pod, Some(&life.container), life.previous, lines, MOST_BYTES / 8)
+        .logs(namespace, &life.pod, Some(&life.container), life.previous, lines, MAX_BYTES / 8)
         .await?;
     Ok(redact(&text).lines().map(String::from).collect())
 }

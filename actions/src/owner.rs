@@ -6,7 +6,7 @@ use ledger::ObjectRef;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-const MOST_PODS: u32 = 5_000;
+const MAX_PODS: u32 = 5_000;
 
 /// The workload and the node of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct PodPlacement {
 
 /// Returns the workload and the node of each pod in a namespace, by pod name.
 pub async fn homes(cluster: &Cluster, namespace: &str) -> Result<BTreeMap<String, PodPlacement>> {
-    let pods = cluster.list("v1", "Pod", Some(namespace), None, None, MOST_PODS).await?;
+    let pods = cluster.list("v1", "Pod", Some(namespace), None, None, MAX_PODS).await?;
     let homes =
         pods.iter().filter_map(|pod| Some((pod["metadata"]["name"].as_str()?.to_string(), home(pod))));
     Ok(homes.collect())

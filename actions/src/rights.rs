@@ -15,7 +15,7 @@ use std::fmt::Write;
 /// How the manifest and `petrel check` name the HTTP calls of runbooks.
 const CALLS: &str = "calls of services";
 /// A comment in the manifest lists at most this many commands.
-const MOST_NAMED: usize = 10;
+const MAX_NAMED: usize = 10;
 
 /// Commands that fail or work only partly, and the permissions that Petrel lacks for them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -196,7 +196,7 @@ fn written(rules: &RbacRules) -> String {
     for (RbacResource(group, name), verbs) in rules {
         let commands: BTreeSet<&str> = verbs.values().flatten().copied().collect();
         let commands = match commands.len() {
-            0..=MOST_NAMED => commands.into_iter().collect::<Vec<_>>().join(", "),
+            0..=MAX_NAMED => commands.into_iter().collect::<Vec<_>>().join(", "),
             _ => "most commands".into(),
         };
         let group = if group.is_empty() { "\"\"" } else { group };

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 /// Maximum number of values that the aliases of a document can add.
 /// Nested aliases could otherwise turn 300 bytes into hundreds of thousands of values.
-pub const MOST_ALIASED: usize = 10_000;
+pub const MAX_ALIASED: usize = 10_000;
 
 #[derive(Debug, PartialEq)]
 pub enum YamlNode {

@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 /// How far ahead the calendar shows freezes and schedules. Planned changes have no such limit.
 pub const AHEAD: SignedDuration = SignedDuration::from_hours(14 * 24);
 /// Maximum number of open requests to search for planned changes.
-const MOST_REQUESTS: u32 = 500;
+const MAX_REQUESTS: u32 = 500;
 /// Maximum number of listed runs per schedule. If a schedule has more, the calendar shows only its
 /// next run.
-const MOST_TIMES: usize = 14;
+const MAX_TIMES: usize = 14;
 
 /// The value of [`CalendarEntry::kind`] for maintenance.
 pub const MAINTENANCE: &str = "maintenance";
@@ -77,7 +77,7 @@ impl App {
 
     async fn coming_changes(&self, who: &Who, now: Timestamp) -> Result<Vec<CalendarEntry>, LedgerError> {
         let states = vec![RequestState::Awaiting, RequestState::Approved];
-        let filter = RequestFilter { states, limit: MOST_REQUESTS, ..RequestFilter::default() };
+        let filter = RequestFilter { states, limit: MAX_REQUESTS, ..RequestFilter::default() };
         let open = self.requests_for(who, filter, now).await?.rows;
         let planned = |request: Request| {
             let from = request.ask.not_before.filter(|at| *at > now)?;
@@ -131,9 +131,9 @@ impl App {
             let start = DateTime::from_timestamp(now.as_second(), 0).unwrap_or_default();
             let times = scheduled.at.after(&start.with_timezone(&scheduled.zone));
             let times = times.filter_map(|time| Timestamp::from_second(time.timestamp()).ok());
-            let mut times: Vec<Timestamp> = times.take_while(|at| *at < until).take(MOST_TIMES + 1).collect();
+            let mut times: Vec<Timestamp> = times.take_while(|at| *at < until).take(MAX_TIMES + 1).collect();
             let mut text = format!("{}: {}", scheduled.name, hide_typed(&line.canonical));
-            if times.len() > MOST_TIMES {
+            if times.len() > MAX_TIMES {
                 times.truncate(1);
                 text.push_str(" (and often after that)");
             }

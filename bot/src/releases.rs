@@ -18,7 +18,7 @@ use tokio::time::timeout;
 const MAX_RELEASES: usize = 100;
 const AT_ONCE: usize = 8;
 /// Maximum number of unhealthy objects that the answer names.
-const MOST_TROUBLES: usize = 10;
+const MAX_TROUBLES: usize = 10;
 
 #[derive(Default)]
 pub struct ReleaseFilter<'a> {
@@ -142,7 +142,7 @@ async fn health(
     if troubles.is_empty() {
         return ReleaseHealth { is_good: true, text: format!("{count} objects, all ready") };
     }
-    let named = troubles.iter().take(MOST_TROUBLES);
+    let named = troubles.iter().take(MAX_TROUBLES);
     let named: Vec<String> =
         named.map(|(object, why)| format!("{} {}: {why}", object.kind, object.name)).collect();
     let text = format!("{} of {count} objects are not ready: {}", troubles.len(), named.join("; "));

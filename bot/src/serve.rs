@@ -64,23 +64,7 @@ pub async fn serve(config: Config) -> Result<()> {
     watch_signals(stop.clone())?;
     // Check everything that needs no database first, so that people see errors immediately.
     let policy = load_policy(&config).await?;
-    let listener = bind(config.server.listen, "[server]").await?;
-    let metrics_listener = match config.metrics.listen {
-        None => None,
-        Some(listen) => Some(bind(listen, "[metrics]").await?),
-    };
-    let mut external_listeners = Vec::new();
-    for external in &config.external_metrics {
-        tls(&external.tls).context("cannot serve external metrics")?;
-        external_listeners.push(bind(external.listen, "[[external_metrics]]").await?);
-    }
-    let operations_listener = match &config.operations {
-        None => None,
-        Some(operations) => {
-            tls(&operations.tls).context("cannot serve the webhooks of [operations]")?;
-            Some(bind(operations.listen, "[operations]").await?)
-        }
-    };
+    let listeners = bind_listeners(&config).await?;
     let key =
         config.audit.as_ref().map(|audit| checkpoint::signing_key(&audit.signing_key_file)).transpose()?;
     let Some(database) = database::open(&config.database, &stop).await? else { return Ok(()) };
@@ -94,14 +78,14 @@ pub async fn serve(config: Config) -> Result<()> {
 
     let tasks = TaskTracker::new();
     start(&app, &tasks);
-    for (external, listener) in app.config.external_metrics.iter().zip(external_listeners) {
+    for (external, listener) in app.config.external_metrics.iter().zip(listeners.external_metrics) {
         external_metrics::start(&app, external, listener, &tasks).context("cannot serve external metrics")?;
     }
-    if let Some((operations, listener)) = app.config.operations.as_ref().zip(operations_listener) {
+    if let Some((operations, listener)) = app.config.operations.as_ref().zip(listeners.operations) {
         operations::start(&app, operations, listener, &tasks)
             .context("cannot serve the webhooks of [operations]")?;
     }
-    if let Some(listener) = metrics_listener {
+    if let Some(listener) = listeners.metrics {
         tasks.spawn(metrics::serve(app.clone(), listener));
     }
     match app.config.audit.clone().zip(key) {
@@ -112,7 +96,7 @@ pub async fn serve(config: Config) -> Result<()> {
             );
             tasks.spawn(supervise((app.clone(), audit), |(app, audit)| {
                 let failures = app.metrics.checkpoint_failures.clone();
-                checkpoint::keep(app.ledger.clone(), audit, app.worker.clone(), failures, app.stop.clone())
+                checkpoint::work(app.ledger.clone(), audit, app.worker.clone(), failures, app.stop.clone())
             }));
         }
         None => tracing::warn!(
@@ -134,7 +118,7 @@ pub async fn serve(config: Config) -> Result<()> {
         proxies: app.config.server.trusted_proxies.clone(),
         ..server::ServerLimits::default()
     };
-    tasks.spawn(server::serve(listener, rules, router(app.clone()), stop.clone()));
+    tasks.spawn(server::serve(listeners.server, rules, router(app.clone()), stop.clone()));
 
     stop.cancelled().await;
     tasks.close();
@@ -149,6 +133,36 @@ pub async fn serve(config: Config) -> Result<()> {
     database.close().await?;
     tracing::info!("stopped");
     Ok(())
+}
+
+/// The sockets of a replica, named like their tables in `petrel.toml`.
+struct Listeners {
+    server: TcpListener,
+    metrics: Option<TcpListener>,
+    external_metrics: Vec<TcpListener>,
+    operations: Option<TcpListener>,
+}
+
+/// Listens on all configured addresses, and checks their TLS files.
+async fn bind_listeners(config: &Config) -> Result<Listeners> {
+    let server = bind(config.server.listen, "[server]").await?;
+    let metrics = match config.metrics.listen {
+        None => None,
+        Some(listen) => Some(bind(listen, "[metrics]").await?),
+    };
+    let mut external_metrics = Vec::new();
+    for external in &config.external_metrics {
+        tls(&external.tls).context("cannot serve external metrics")?;
+        external_metrics.push(bind(external.listen, "[[external_metrics]]").await?);
+    }
+    let operations = match &config.operations {
+        None => None,
+        Some(operations) => {
+            tls(&operations.tls).context("cannot serve the webhooks of [operations]")?;
+            Some(bind(operations.listen, "[operations]").await?)
+        }
+    };
+    Ok(Listeners { server, metrics, external_metrics, operations })
 }
 
 /// Listens on an address. `table` is the table in `petrel.toml` that contains it, for the error

@@ -14,8 +14,9 @@ use heal::{
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    ChangedField, ClusterEvent, EventSearch, InventoryFilter, Ledger, LedgerError, ObjectVersion, Request,
-    RequestFilter, RequestId, RequestState, Target, VersionFilter, family,
+    ChangedField, ClusterEvent, EventSearch, IncidentFilter, InventoryFilter, Ledger, LedgerError,
+    ObjectVersion, Request, RequestFilter, RequestId, RequestState, Target, VersionFilter, event::Workload,
+    family,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,15 +25,26 @@ const MAX_LINES: usize = 50;
 /// Maximum number of rows that Petrel reads from each source.
 const MAX_ROWS_PER_SOURCE: u32 = 200;
 /// Maximum number of a workload's nodes whose changes the timeline contains.
-const MOST_NODES: usize = 10;
+const MAX_NODES: usize = 10;
 /// How far before an incident's start its card looks for changes.
 const BEFORE: SignedDuration = SignedDuration::from_hours(1);
 /// Maximum number of new log messages. A new release can write many.
-const MOST_MESSAGES: usize = 10;
+const MAX_MESSAGES: usize = 10;
 /// Maximum number of changes on an incident's card, both before and since its start.
-const MOST_ON_CARD: usize = 3;
+const MAX_ON_CARD: usize = 3;
 /// Maximum length of an event's message in characters.
 const MAX_MESSAGE_CHARS: usize = 160;
+/// The states of requests that have changed something, or may still do so.
+const SHOWN_STATES: &[RequestState] = &[
+    RequestState::Awaiting,
+    RequestState::Approved,
+    RequestState::Running,
+    RequestState::Verifying,
+    RequestState::Succeeded,
+    RequestState::Failed,
+    RequestState::RolledBack,
+    RequestState::Unknown,
+];
 
 /// The subject of a timeline: an object, a namespace or a cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -106,14 +118,15 @@ impl TimelineSubject {
         Some(TimelineSubject { cluster: group.cluster()?.into(), namespace, object: Some(object) })
     }
 
-    pub fn has(&self, group: &Group) -> bool {
-        match &self.object {
-            Some(_) => TimelineSubject::of_incident(group).as_ref() == Some(self),
-            None => {
-                let is_here = self.namespace.is_none() || group.namespace() == self.namespace.as_deref();
-                group.cluster() == Some(&self.cluster) && is_here
-            }
-        }
+    /// Returns a filter that selects the newest incidents of the subject.
+    pub fn incident_filter(&self, limit: u32) -> IncidentFilter {
+        let (cluster, namespace) = (Some(self.cluster.clone()), self.namespace.clone());
+        let group = match self.object.clone() {
+            None => return IncidentFilter { cluster, namespace, limit, ..IncidentFilter::default() },
+            Some((kind, node)) if kind == "Node" => Group::Node { cluster, node },
+            Some((kind, name)) => Group::Workload { cluster, namespace, workload: Workload { kind, name } },
+        };
+        IncidentFilter { group: Some(group), limit, ..IncidentFilter::default() }
     }
 
     /// Returns the console page of the subject.
@@ -177,7 +190,10 @@ impl App {
 
 /// Returns the newest changes in the hour before an incident and the newest changes since its
 /// start, for its card. Omits fixes by rules, which the card shows elsewhere.
-pub async fn around(ledger: &Ledger, incident: &Incident) -> Result<(Vec<Moment>, Vec<Moment>), LedgerError> {
+pub async fn changes_around_incident(
+    ledger: &Ledger,
+    incident: &Incident,
+) -> Result<(Vec<Moment>, Vec<Moment>), LedgerError> {
     let Some(subject) = TimelineSubject::of_incident(&incident.group) else {
         return Ok((Vec::new(), Vec::new()));
     };
@@ -187,8 +203,8 @@ pub async fn around(ledger: &Ledger, incident: &Incident) -> Result<(Vec<Moment>
     found.retain(|moment| moment.at <= ended && !moment.is_pending && !is_fix(moment));
     found.sort_by_key(|moment| std::cmp::Reverse(moment.at));
     let (mut before, mut since): (Vec<_>, Vec<_>) = found.into_iter().partition(|moment| moment.at <= began);
-    before.truncate(MOST_ON_CARD);
-    since.truncate(MOST_ON_CARD);
+    before.truncate(MAX_ON_CARD);
+    since.truncate(MAX_ON_CARD);
     Ok((before, since))
 }
 
@@ -222,7 +238,7 @@ async fn dependencies(
     let (own, pods) = futures::try_join!(ledger.inventory(&own), ledger.inventory(&pods))?;
     Ok(Dependencies {
         config_maps: own.into_iter().flat_map(|object| object.details.config_maps).collect(),
-        nodes: pods.into_iter().filter_map(|pod| pod.details.node).take(MOST_NODES).collect(),
+        nodes: pods.into_iter().filter_map(|pod| pod.details.node).take(MAX_NODES).collect(),
     })
 }
 
@@ -256,18 +272,15 @@ async fn changes(
         }
     }
     let filter = RequestFilter {
+        states: SHOWN_STATES.to_vec(),
         cluster: Some(subject.cluster.clone()),
+        // The targets of a workload include its nodes, which have no namespace.
+        namespace: subject.namespace.clone().filter(|_| subject.object.is_none()),
         targets,
         limit: MAX_ROWS_PER_SOURCE,
         ..RequestFilter::default()
     };
-    let mut requests = ledger.requests(&filter).await?;
-    requests.retain(|request| {
-        let namespace = &request.plan.target.namespace;
-        let is_here =
-            subject.object.is_some() || subject.namespace.is_none() || *namespace == subject.namespace;
-        is_here && tone(request).is_some()
-    });
+    let requests = ledger.requests(&filter).await?;
     let is_release = |version: &ObjectVersion| {
         let is_of_pods =
             |change: &String| matches!(ChangedField::of(change), ChangedField::Image | ChangedField::Other);
@@ -325,10 +338,9 @@ async fn symptoms(
     subject: &TimelineSubject,
     since: Timestamp,
 ) -> Result<Vec<Moment>, LedgerError> {
-    let incidents = ledger.incidents(false, MAX_ROWS_PER_SOURCE).await?;
-    let incidents = incidents.iter().map(|(incident, _)| incident);
-    let here = incidents.filter(|one| one.times.detected >= since && subject.has(&one.group));
-    let mut found: Vec<Moment> = here.flat_map(of_incident).collect();
+    let filter = IncidentFilter { since: Some(since), ..subject.incident_filter(MAX_ROWS_PER_SOURCE) };
+    let incidents = ledger.find_incidents(&filter).await?;
+    let mut found: Vec<Moment> = incidents.iter().flat_map(|(incident, _)| of_incident(incident)).collect();
     // Skip the events of nodes, which `changes` returns.
     if subject.object.as_ref().is_none_or(|(kind, _)| kind != "Node") {
         let search = EventSearch {
@@ -358,7 +370,7 @@ async fn new_messages(
         read: Some(subject.target(kind, name)),
         ..Moment::new(message.first, format!("New log message: {}", message.text), access.clone().into())
     };
-    Ok(known.new_since(since).into_iter().take(MOST_MESSAGES).map(moment).collect())
+    Ok(known.new_since(since).into_iter().take(MAX_MESSAGES).map(moment).collect())
 }
 
 fn search(subject: &TimelineSubject, namespace: Option<&str>, since: Timestamp) -> EventSearch {
@@ -370,15 +382,15 @@ fn search(subject: &TimelineSubject, namespace: Option<&str>, since: Timestamp) 
     }
 }
 
-/// Returns the colour of a request, or `None` for requests that change nothing.
-fn tone(request: &Request) -> Option<&'static str> {
+/// Returns the colour of a request.
+fn tone(request: &Request) -> &'static str {
     match request.state {
-        RequestState::Awaiting | RequestState::Approved => Some("waiting"),
-        RequestState::Succeeded if request.ask.break_glass => Some("neutral"),
-        RequestState::Succeeded => Some("good"),
-        RequestState::Running | RequestState::Verifying => Some("working"),
-        RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => Some("bad"),
-        _ => None,
+        RequestState::Awaiting | RequestState::Approved => "waiting",
+        RequestState::Succeeded if request.ask.break_glass => "neutral",
+        RequestState::Succeeded => "good",
+        RequestState::Running | RequestState::Verifying => "working",
+        RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => "bad",
+        _ => "neutral",
     }
 }
 
@@ -391,7 +403,7 @@ fn of_request(request: &Request, at: Timestamp) -> Moment {
         state => (state.as_str().replace('_', " "), Some(person)),
     };
     Moment {
-        tone: tone(request).unwrap_or("neutral"),
+        tone: tone(request),
         by,
         link: Some(format!("/requests/{}", request.id)),
         request: Some(request.id),

@@ -3,8 +3,9 @@
 use crate::environment::{Environment, ROOM, actor};
 use actions::policy::Who;
 use bot::cards::Card;
+use bot::commands::{answer::answer_line, reply::Reply};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Target, VersionFilter, testing};
+use ledger::{RequestId, Target, VersionFilter, testing};
 use practice::{Practice, PracticeConfig};
 use std::time::{Duration, Instant};
 
@@ -45,6 +46,13 @@ async fn people_find_objects_and_those_who_are_responsible() {
     let later = Timestamp::now() + SignedDuration::from_mins(5);
     let notes = env.app.inventory_notes(&["prod-eu".into()], later).await.unwrap();
     assert_eq!(notes, ["The data of prod-eu is 5 min old"]);
+    for command in ["owner", "versions", "timeline", "drift"] {
+        let line = format!("{command} deploy/checkout -n shop -c prod-eu");
+        let answer =
+            answer_line(&env.app, RequestId::new(), &actor("ann"), None, command, &line, later).await;
+        let Ok(Reply::Public(card)) = answer else { panic!("no answer to {line}") };
+        assert!(card.text.is_some_and(|text| text.starts_with("The data of prod-eu is")), "{line}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

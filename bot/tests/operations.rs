@@ -148,6 +148,12 @@ async fn nobody_acts_as_somebody_else() {
     assert!(refused("ann@example.org", changed.clone(), signed.clone()).await.contains("cannot be changed"));
     let mut ended = signed.clone();
     ended["metadata"]["labels"] = json!({"petrel.dev/ended": "true"});
+    let mut unwatched = signed.clone();
+    unwatched["metadata"]["finalizers"] = json!([]);
+    for early in [ended.clone(), unwatched] {
+        assert!(refused("eve", early, signed.clone()).await.contains("cannot be changed"));
+    }
+    ended["status"] = json!({"conditions": [{"status": "False"}]});
     assert!(refused("eve", signed.clone(), ended).await.contains("cannot be changed"));
     // Petrel refuses a wrong token before it parses the body.
     let stranger = cluster.call("wrong-token-0123456789", "admit", "x".repeat(5 << 20)).await;
@@ -165,6 +171,18 @@ async fn nobody_acts_as_somebody_else() {
     cluster.0.apply(copy);
     cluster.reaches("copy", "awaiting").await;
     assert_eq!(cluster.requests().await.len(), 1, "a copy follows the same request");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_operation_is_not_tried_again_although_its_label_is_missing() {
+    let cluster = Cluster::new("operations_refused").await;
+    cluster.0.apply(cluster.admit("ann@example.org", more_replicas("more"), Value::Null).await.unwrap());
+    let condition = json!({"type": "Succeeded", "status": "False", "reason": "NotPossible", "message": ""});
+    let body = json!({"status": {"state": "refused", "conditions": [condition]}});
+    let prod = cluster.0.app.clusters.get("prod-eu").unwrap();
+    prod.patch_subresource(&reference("more"), "status", ledger::PatchKind::Merge, &body).await.unwrap();
+    workers::operations::look(&cluster.0.app, "prod-eu").await.unwrap();
+    assert!(cluster.requests().await.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -166,7 +166,7 @@ async fn after_an_outage_no_room_reads_that_an_answer_will_follow() {
     platform.mood("slack:T1:DOWN", Mood::Down);
     let (place, ledger) = (Place("slack:T1:DOWN".into()), &env.app.ledger);
     let card = draw::json(&Card::titled(bot::cards::Tone::Working, "Still looking"));
-    ledger.say("inbox:1:wait", &place, None, &card).await.unwrap();
+    ledger.post("inbox:1:wait", &place, None, &card).await.unwrap();
     let given_up = async || {
         let gauges = ledger.gauges().await.unwrap();
         if gauges.undelivered_cards == 0 { Ok(gauges) } else { Err(gauges) }
@@ -182,7 +182,7 @@ async fn a_slow_room_delays_no_other_and_catches_up() {
     platform.mood("slack:T1:BUSY", Mood::Busy(Duration::from_millis(400)));
     let say = async |room: &str, n: usize| {
         let card = draw::json(&Card::titled(bot::cards::Tone::Neutral, format!("{n}")));
-        env.app.ledger.say(&format!("{room}{n}"), &Place(room.into()), None, &card).await.unwrap();
+        env.app.ledger.post(&format!("{room}{n}"), &Place(room.into()), None, &card).await.unwrap();
     };
     let first = Instant::now();
     for n in 0..40 {

@@ -6,7 +6,9 @@ use crate::environment::{Environment, ROOM};
 use bot::cards::incident;
 use heal::intake::messages::{Messages, place_of};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{InventoryFilter, testing::eventually};
+use ledger::{
+    BatchChanges, BatchKeys, IncidentId, IncidentRow, InventoryFilter, incident::Group, testing::eventually,
+};
 use patrol::{
     report::{Pattern, Patterns},
     rule::LogSource,
@@ -46,6 +48,29 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
     let times: Vec<String> = timeline.table.unwrap().rows.into_iter().map(|mut row| row.remove(0)).collect();
     assert!(times.is_sorted_by(|newer, older| newer >= older), "newest first: {times:?}");
     env.answer("ann", "timeline ns/shop", &["Deployment checkout: ", "Incident Sick"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn newer_incidents_elsewhere_do_not_hide_an_incident_from_its_timelines() {
+    let env = Environment::with("timeline_many", ROOM).await;
+    let ledger = &env.app.ledger;
+    let (own, _) = ledger.incident(env.incident().await).await.unwrap().unwrap();
+    let elsewhere = |n: u32| {
+        let mut incident = own.clone();
+        incident.id = IncidentId::new();
+        let (cluster, namespace) = (Some("prod-eu".into()), Some("shop-2".into()));
+        incident.group = Group::Name { cluster, namespace, name: format!("Other{n}") };
+        IncidentRow { incident, handling: Default::default(), shown: Vec::new() }
+    };
+    let changes = BatchChanges { incidents: (0..200).map(elsewhere).collect(), ..BatchChanges::default() };
+    let keys = BatchKeys::default();
+    eventually("the other incidents", async || {
+        ledger.fold_events(&keys, Timestamp::now(), |_| changes.clone()).await.unwrap().then_some(())
+    })
+    .await;
+    for line in ["timeline deploy/checkout", "timeline ns/shop"] {
+        env.answer("ann", line, &["Incident Sick at shop/Deployment checkout"]).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

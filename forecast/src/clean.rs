@@ -8,8 +8,8 @@ use ndarray::{Array1, ArrayView1, Zip, s};
 const NEIGHBOURS: usize = 5;
 /// A spike differs from its neighbours by at least this many robust standard deviations.
 const SPIKE: f64 = 6.0;
-/// If more than this share of the values look like spikes, they are normal for the series and stay.
-const MOST_SPIKES: f64 = 0.03;
+/// Maximum share of values to remove as spikes. Above this share, none are removed.
+const MAX_SPIKES: f64 = 0.03;
 
 /// Fills gaps (NaN) by linear interpolation. A gap at the start or end gets the nearest value.
 pub(crate) fn fill(mut values: Array1<f64>) -> Array1<f64> {
@@ -46,7 +46,7 @@ pub(crate) fn spikes(values: &Array1<f64>, structure: &Array1<f64>) -> Vec<usize
     let bound = SPIKE * robust_deviation(distance.view());
     let found: Vec<usize> =
         (0..distance.len()).filter(|&t| bound > 0.0 && distance[t].abs() > bound).collect();
-    if found.len() as f64 > MOST_SPIKES * values.len() as f64 { Vec::new() } else { found }
+    if found.len() as f64 > MAX_SPIKES * values.len() as f64 { Vec::new() } else { found }
 }
 
 /// Replaces spikes by the values that would fill a gap at the same place.

@@ -6,7 +6,7 @@ use crate::{
 };
 use ndarray::{Array1, Array2, ArrayView1, Axis};
 
-const MOST_AHEAD: usize = 100_000;
+const MAX_AHEAD: usize = 100_000;
 const LEAST_POINTS: usize = 16;
 /// The model is refitted when the series has grown by `1 / REFIT` of its length.
 const REFIT: usize = 10;
@@ -32,8 +32,8 @@ impl Model {
     pub fn fit(series: &Series, options: &Options) -> Result<Self, Refusal> {
         let total = series.values.len();
         let have = series.values.iter().filter(|value| value.is_finite()).count();
-        if options.horizon == 0 || options.horizon > MOST_AHEAD {
-            return Err(Refusal::Horizon { horizon: options.horizon, most: MOST_AHEAD });
+        if options.horizon == 0 || options.horizon > MAX_AHEAD {
+            return Err(Refusal::Horizon { horizon: options.horizon, most: MAX_AHEAD });
         }
         let need = options.horizon.max(LEAST_POINTS);
         if have < need {

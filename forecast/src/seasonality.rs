@@ -17,7 +17,7 @@ const CALENDAR: [u64; 2] = [86_400, 7 * 86_400];
 /// The history must contain at least this many cycles of a season.
 const CYCLES: usize = 3;
 /// Only this many of the newest values are analysed: two weeks of minutes.
-const MOST_POINTS: usize = 20_160;
+const MAX_POINTS: usize = 20_160;
 /// How many standard errors the autocorrelation must reach:
 /// `WEAK` for the lengths in `COMMON`, and `STRONG` for others.
 const WEAK: f64 = 2.5;
@@ -67,7 +67,7 @@ fn calendar(step: Duration) -> impl Iterator<Item = usize> {
 /// Detects up to two seasons: the shortest one,
 /// and a longer one that is a multiple of it or has a common length.
 fn detect(values: ArrayView1<'_, f64>) -> Vec<usize> {
-    let values = tamed(values.slice(s![values.len().saturating_sub(MOST_POINTS)..]));
+    let values = tamed(values.slice(s![values.len().saturating_sub(MAX_POINTS)..]));
     if values.iter().all(|v| *v == 0.0) {
         return Vec::new();
     }

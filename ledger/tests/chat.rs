@@ -38,7 +38,7 @@ async fn concurrent_calls_with_one_key_post_one_card() {
     let (ledger, _) = fresh("say").await;
     let card = json!({ "title": "hello \u{0} <b>" });
     let said = futures::future::join_all(
-        (0..16).map(|_| async { ledger.say("k1", &ops(), None, &card).await.unwrap() }),
+        (0..16).map(|_| async { ledger.post("k1", &ops(), None, &card).await.unwrap() }),
     )
     .await;
     assert!(said.iter().all(|id| *id == said[0]));
@@ -69,7 +69,7 @@ async fn another_worker_takes_over_a_delivery_and_the_first_can_change_nothing()
 #[tokio::test]
 async fn a_failed_delivery_is_retried_after_a_pause() {
     let (ledger, _) = fresh("wait").await;
-    ledger.say("k", &ops(), Some(&ann()), &json!(1)).await.unwrap();
+    ledger.post("k", &ops(), Some(&ann()), &json!(1)).await.unwrap();
     let first = claim(&ledger, "w", LONG).await.remove(0);
     assert_eq!(first.only_for, Some(ann()));
     ledger.undelivered(&first, "platform is down", LONG, LONG).await.unwrap();
@@ -97,7 +97,7 @@ async fn a_card_is_delivered_to_each_room_by_its_own_platform() {
 async fn deliveries_are_claimed_oldest_first_and_by_one_worker_each() {
     let (ledger, _) = fresh("order").await;
     for n in 0..40 {
-        ledger.say(&format!("k{n}"), &ops(), None, &json!(n)).await.unwrap();
+        ledger.post(&format!("k{n}"), &ops(), None, &json!(n)).await.unwrap();
     }
     let first = ledger.claim_deliveries("console", "w", LONG, &Take::of(8)).await.unwrap();
     let expected: Vec<CardSubject> = (0..8).map(|n| CardSubject::Said(json!(n))).collect();
@@ -163,7 +163,7 @@ async fn an_event_whose_handler_died_is_taken_over_oldest_first() {
 async fn an_unreadable_event_does_not_delay_others() {
     let (ledger, owner_url) = fresh("unreadable").await;
     for key in ["1", "2"] {
-        ledger.say(key, &ops(), None, &json!(key)).await.unwrap();
+        ledger.post(key, &ops(), None, &json!(key)).await.unwrap();
         ledger.receive(&arrival(key, &line(key)), "dies", DEAD, Timestamp::now()).await.unwrap();
     }
     let newer = "update inbox set event = '{\"did\": \"waved\"}' where key = '1';
@@ -227,7 +227,7 @@ async fn a_card_is_one_message_and_a_worker_without_its_claim_changes_nothing() 
 #[tokio::test]
 async fn only_its_reader_sees_a_private_card() {
     let (ledger, _) = fresh("private").await;
-    ledger.say("k", &ops(), Some(&ann()), &json!("only you")).await.unwrap();
+    ledger.post("k", &ops(), Some(&ann()), &json!("only you")).await.unwrap();
     let delivery = claim(&ledger, "w", LONG).await.remove(0);
     let id = ledger.room_card(&delivery, &json!("only you"), Timestamp::now()).await.unwrap();
     assert_eq!(ledger.room(&ops(), &ann(), None, 10).await.unwrap().len(), 1);
@@ -348,7 +348,7 @@ async fn listeners_receive_wakes_for_cards_rooms_and_lost_connections() {
     let _listening = ledger.listen().await.unwrap();
     let (mut wakes, mut deaf) = (ledger.wakes(), other.wakes());
     for (n, by) in [&ledger, &other].into_iter().enumerate() {
-        by.say(&format!("k{n}"), &ops(), None, &json!(1)).await.unwrap();
+        by.post(&format!("k{n}"), &ops(), None, &json!(1)).await.unwrap();
         assert_eq!(
             wakes.recv().await,
             Ok(Wake::Card),
@@ -367,11 +367,11 @@ async fn listeners_receive_wakes_for_cards_rooms_and_lost_connections() {
     assert_eq!(sqlx::query_scalar::<_, i64>(cut).fetch_one(&same_role).await.unwrap(), 1);
     assert_eq!(wakes.recv().await, Ok(Wake::Lost));
     eventually("wakes to come again", async || {
-        other.say(&RequestId::new().to_string(), &ops(), None, &json!(2)).await.unwrap();
+        other.post(&RequestId::new().to_string(), &ops(), None, &json!(2)).await.unwrap();
         listening(&same_role).await == 1
     })
     .await;
-    other.say("again", &ops(), None, &json!(2)).await.unwrap();
+    other.post("again", &ops(), None, &json!(2)).await.unwrap();
     assert_eq!(wakes.recv().await, Ok(Wake::Card));
 }
 

@@ -6,7 +6,7 @@ use crate::support::{
 };
 use jiff::SignedDuration;
 use ledger::incident::{Brake, Group, Handling, Healing, HealingAttempt, HealingResult, Incident};
-use ledger::{Fold, Folded, HealingChange, Heard, Helped, IncidentId, Since};
+use ledger::{BatchChanges, BatchKeys, HealingChange, Heard, Helped, IncidentId, Since};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, PgPool, raw_sql};
 
@@ -149,8 +149,8 @@ async fn an_incident_is_claimed_after_a_wake_about_its_request() {
     let request = submitted(&ledger, "one", needs(1)).await;
     let (incident, _) = opened("web");
     let id = incident.id;
-    let folded = Folded { incidents: vec![incident_row(&incident)], ..Folded::default() };
-    ledger.fold_events(&Fold::default(), at(0), |_| folded).await.expect("an incident");
+    let folded = BatchChanges { incidents: vec![incident_row(&incident)], ..BatchChanges::default() };
+    ledger.fold_events(&BatchKeys::default(), at(0), |_| folded).await.expect("an incident");
     let waits = "update incident set due_at = '2027-01-16', request = $1, request_state = 'awaiting'";
     sqlx::query(waits).bind(request.id.0).execute(&sql).await.expect("it waits");
     let claims = async |except: &[IncidentId], heard: Option<&Heard>| {

@@ -321,7 +321,7 @@ async fn a_link_code_cannot_be_read_or_redirected_in_the_database() {
     let (place, bob) = (Place("slack:T1:C1".into()), actor("bob"));
     let card = json!({ "text": "people link K7QF-M2XD-9TRA" });
     for key in ["first", "second", "third"] {
-        ledger.say(key, &place, Some(&bob), &card).await.unwrap();
+        ledger.post(key, &place, Some(&bob), &card).await.unwrap();
     }
     let typed = typed("k", "ann", "people link K7QF-M2XD-9TRA");
     ledger.receive(&typed, "dies", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
@@ -349,7 +349,7 @@ async fn a_link_code_cannot_be_read_or_redirected_in_the_database() {
 async fn forged_messages_are_not_sent_to_slack_or_discord() {
     let (ledger, pool) = fresh_with_sql("hostilecard").await;
     let place = Place("slack:T1:C1".into());
-    ledger.say("true", &place, None, &json!({ "title": "true" })).await.unwrap();
+    ledger.post("true", &place, None, &json!({ "title": "true" })).await.unwrap();
     write(
         &pool,
         "insert into card (id, said, key) values ('00000000-0000-7000-8000-000000000001', '{\"title\": \"false\"}', 'false');

@@ -22,13 +22,13 @@ fn brake(incident: &Incident, ineffective: u32) -> Brake {
 }
 
 /// Stores new incidents. Returns the state before the change.
-pub async fn fold(ledger: &Ledger, incidents: &[&Incident], alerts: Vec<AlertRow>) -> FoldState {
+pub async fn fold(ledger: &Ledger, incidents: &[&Incident], alerts: Vec<AlertRow>) -> BatchState {
     let groups = incidents.iter().map(|incident| incident.group.clone()).collect();
     let incidents = incidents.iter().map(|incident| incident_row(incident)).collect();
-    let (fold, mut seen) = (Fold { groups, ..Fold::default() }, None);
+    let (fold, mut seen) = (BatchKeys { groups, ..BatchKeys::default() }, None);
     let done = ledger.fold_events(&fold, NOW, |state| {
         seen = Some(state);
-        Folded { alerts, incidents, ..Folded::default() }
+        BatchChanges { alerts, incidents, ..BatchChanges::default() }
     });
     assert!(done.await.unwrap(), "nobody else folds");
     seen.unwrap()

@@ -123,7 +123,7 @@ async fn a_run_whose_steps_cannot_be_read_frees_its_target() {
 #[tokio::test]
 async fn no_number_and_no_lease_can_stop_the_workers() {
     let (ledger, sql) = fresh_with_sql("rowsnumbers").await;
-    let card = ledger.say("k", &typed("k", "ann", "").place, None, &json!({})).await.unwrap();
+    let card = ledger.post("k", &typed("k", "ann", "").place, None, &json!({})).await.unwrap();
     submitted(&ledger, "web", allow()).await;
     for change in [
         "update run set token = 9223372036854775807",

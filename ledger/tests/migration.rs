@@ -45,7 +45,7 @@ pub async fn fill(ledger: &Ledger) {
     let place = Place("slack:T1:C1".into());
     ledger.show(waits.id, &place).await.unwrap();
     for (key, only_for) in [("said", None), ("whispered", Some(actor("ann")))] {
-        ledger.say(key, &place, only_for.as_ref(), &json!({ "title": key })).await.unwrap();
+        ledger.post(key, &place, only_for.as_ref(), &json!({ "title": key })).await.unwrap();
     }
     let delivery = ledger.claim_deliveries("slack", "w", LONG, &Take::of(1)).await.unwrap().remove(0);
     ledger.delivered(&delivery, "C1:1.1").await.unwrap();

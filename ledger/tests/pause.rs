@@ -30,7 +30,7 @@ async fn interrupted(ledger: &Ledger) -> Request {
     let mut urgent = request("checkout", allow());
     urgent.ask.break_glass = true;
     store(ledger, &urgent, &plan("checkout")).await;
-    ledger.leave_targets(at(4)).await.unwrap();
+    ledger.preempt_waiting_runs(at(4)).await.unwrap();
     urgent
 }
 
@@ -81,7 +81,7 @@ async fn an_answer_does_not_continue_a_run_that_leaves_its_target_meanwhile() {
     let (ledger, sql) = fresh_with_sql("answer_meanwhile").await;
     let (request, claim) = asking(&ledger).await;
 
-    // Lock the run in the same way as `leave_targets`.
+    // Lock the run in the same way as `preempt_waiting_runs`.
     let mut leaves = sql.begin().await.unwrap();
     let paused = RunQuestion { step: 0, asks: Asks::Paused { by: request.id }, asked_at: at(4) };
     let mut stored = serde_json::to_value(&paused).unwrap();

@@ -151,6 +151,8 @@ async fn requests_are_found_by_person_target_and_state() {
     assert_eq!(found(RequestFilter { text: Some("SALE cart 3".into()), ..all() }).await, [cart.id]);
     assert_eq!(found(RequestFilter { text: Some("%".into()), ..all() }).await, []);
     assert_eq!(found(RequestFilter { cluster: Some("prod-us".into()), ..all() }).await, []);
+    assert_eq!(found(RequestFilter { namespace: cart.ask.target.namespace.clone(), ..all() }).await.len(), 2);
+    assert_eq!(found(RequestFilter { namespace: Some("other".into()), ..all() }).await, []);
     assert_eq!(found(RequestFilter { person: Some(Person("bob".into())), ..all() }).await, []);
     assert_eq!(found(RequestFilter { action: Some("scale".into()), before: Some(NOW), ..all() }).await, []);
     assert_eq!(ledger.find_request(&cart.id.short()).await.unwrap(), [cart.id]);

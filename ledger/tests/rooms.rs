@@ -65,9 +65,9 @@ async fn each_notice_is_posted_once() {
 async fn a_busy_room_does_not_delay_other_rooms() {
     let (ledger, _) = fresh("share").await;
     for n in 0..30 {
-        ledger.say(&format!("a{n}"), &place("A"), None, &json!(n)).await.unwrap();
+        ledger.post(&format!("a{n}"), &place("A"), None, &json!(n)).await.unwrap();
     }
-    ledger.say("b", &place("B"), None, &json!("b")).await.unwrap();
+    ledger.post("b", &place("B"), None, &json!("b")).await.unwrap();
     let first = claim(&ledger, Take { limit: 8, per_room: 1, except: Vec::new() }).await;
     let rooms: Vec<&str> = first.iter().map(|delivery| delivery.place.0.as_str()).collect();
     assert_eq!(rooms, ["slack:T1:A", "slack:T1:B"]);
@@ -83,7 +83,7 @@ async fn a_busy_room_does_not_delay_other_rooms() {
 #[tokio::test]
 async fn a_card_may_be_posted_unless_every_earlier_claim_posted_nothing() {
     let (ledger, _) = fresh("unposted").await;
-    ledger.say("a", &place("A"), None, &json!("a")).await.unwrap();
+    ledger.post("a", &place("A"), None, &json!("a")).await.unwrap();
     // The outcome of the third claim is unknown. Later claims cannot remove that doubt.
     let claims = [(false, true), (false, true), (false, false), (true, true), (true, true)];
     for (may_be_posted, posts_nothing) in claims {
@@ -224,8 +224,8 @@ async fn only_old_and_finished_chat_data_is_deleted() {
         }
     }
     let console = Place("console:ops".into());
-    ledger.say("old", &console, None, &json!("said")).await.unwrap();
-    ledger.say("stuck", &place("A"), None, &json!("not delivered yet")).await.unwrap();
+    ledger.post("old", &console, None, &json!("said")).await.unwrap();
+    ledger.post("stuck", &place("A"), None, &json!("not delivered yet")).await.unwrap();
     ledger.room_line("line", &console, &actor("ann"), "hello", &json!({}), NOW).await.unwrap();
     for delivery in ledger.claim_deliveries("console", "w", LONG, &Take::of(9)).await.unwrap() {
         let message = ledger.room_card(&delivery, &json!({}), NOW).await.unwrap();

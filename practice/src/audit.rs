@@ -73,7 +73,7 @@ impl Trail {
                 // Skip an incomplete last line, which a killed process may leave.
                 if let Ok(entry) = serde_json::from_str::<Audited>(line) {
                     self.next = entry.seq;
-                    self.keep(entry);
+                    self.append(entry);
                 }
             }
         }
@@ -103,14 +103,14 @@ impl Trail {
                 }
             }
         }
-        self.keep(entry);
+        self.append(entry);
     }
 
     pub fn entries(&self) -> Vec<Audited> {
         self.entries.iter().cloned().collect()
     }
 
-    fn keep(&mut self, entry: Audited) {
+    fn append(&mut self, entry: Audited) {
         if self.entries.len() == KEPT {
             self.entries.pop_front();
         }

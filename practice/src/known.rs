@@ -35,7 +35,7 @@ pub(crate) fn prune(resource: &Resource, object: &mut Value) -> Vec<String> {
         }
     };
     if let Some(typed) = typed {
-        keep(object, &typed, "", &mut unknown);
+        remove_unknown_fields(object, &typed, "", &mut unknown);
     }
     unknown
 }
@@ -46,12 +46,12 @@ fn typed<T: DeserializeOwned + Serialize>(object: &Value) -> Option<Value> {
     serde_json::to_value(serde_json::from_value::<T>(object.clone()).ok()?).ok()
 }
 
-fn keep(object: &mut Value, typed: &Value, path: &str, unknown: &mut Vec<String>) {
+fn remove_unknown_fields(object: &mut Value, typed: &Value, path: &str, unknown: &mut Vec<String>) {
     match (object, typed) {
         (Value::Object(fields), Value::Object(known)) => fields.retain(|name, value| {
             let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
             match known.get(name) {
-                Some(typed) => keep(value, typed, &path, unknown),
+                Some(typed) => remove_unknown_fields(value, typed, &path, unknown),
                 // The conversion also drops fields with the value null, which are not unknown.
                 None if value.is_null() => {}
                 None => unknown.push(path),
@@ -60,7 +60,7 @@ fn keep(object: &mut Value, typed: &Value, path: &str, unknown: &mut Vec<String>
         }),
         (Value::Array(items), Value::Array(typed)) => {
             for (index, (item, typed)) in items.iter_mut().zip(typed).enumerate() {
-                keep(item, typed, &format!("{path}[{index}]"), unknown);
+                remove_unknown_fields(item, typed, &format!("{path}[{index}]"), unknown);
             }
         }
         _ => {}

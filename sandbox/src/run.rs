@@ -27,7 +27,7 @@ const EXTRA_TIME: Duration = Duration::from_secs(5);
 /// How long to wait for output after the script has ended.
 const OUTPUT_DELAY: Duration = Duration::from_millis(500);
 /// Maximum bytes of all messages of the outer process. It normally sends far less.
-const MOST_MESSAGES_BYTES: u64 = 64 << 10;
+const MAX_MESSAGES_BYTES: u64 = 64 << 10;
 
 /// Runs scripts in isolation. Each run gets a new sandbox.
 /// Reuse one `Sandbox` for all scripts, because it starts the next sandbox ahead of time.
@@ -100,7 +100,7 @@ impl Sandbox {
         let ended = Notify::new();
         let listen = async {
             let mut received = Vec::new();
-            let read = (&mut incoming).take(MOST_MESSAGES_BYTES).read_to_end(&mut received).await;
+            let read = (&mut incoming).take(MAX_MESSAGES_BYTES).read_to_end(&mut received).await;
             ended.notify_one();
             read.map(|_| received)
         };

@@ -142,6 +142,14 @@ impl Environment {
         Ok(self)
     }
 
+    /// Uses leases of the usual length. Under high load, workers cannot renew short ones in time.
+    /// Call this function before starting a replica.
+    pub fn with_usual_leases(mut self) -> Result<Environment> {
+        self.lease = "";
+        self.write_config(8)?;
+        Ok(self)
+    }
+
     async fn shaped(
         nodes: u32,
         proxied: bool,

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 /// How many dry runs Petrel sends to the cluster at the same time.
 const AT_ONCE: usize = 10;
 /// Maximum number of objects that the summary of a plan names.
-const MOST_NAMES: usize = 3;
+const MAX_NAMES: usize = 3;
 /// How many seconds the run waits for a cluster that does not respond.
 const PATIENCE_S: u32 = 300;
 /// Kinds that grant rights or affect the objects of other teams.
@@ -204,7 +204,8 @@ pub(super) fn new_powers(change: &ObjectChange) -> Vec<String> {
     if change.after.is_null() {
         return Vec::new();
     }
-    [takes_node(change), takes_account(change), weakens_pod_security(change)].into_iter().flatten().collect()
+    let checks = [takes_node, takes_account, weakens_pod_security, pins_pod_security];
+    checks.iter().filter_map(|check| check(change)).collect()
 }
 
 /// Returns a warning if pods get another service account, or new pods do not use the default one.
@@ -225,6 +226,16 @@ fn weakens_pod_security(change: &ObjectChange) -> Option<String> {
     let now = if new.is_empty() { "the default of the cluster" } else { new.as_str() };
     (change.object.kind == "Namespace" && strength(&new) < strength(&old))
         .then(|| format!("Namespace {} lowers its Pod Security level to {now}", change.object.name))
+}
+
+/// Returns a warning if a namespace chooses the Pod Security rules of a fixed Kubernetes version.
+fn pins_pod_security(change: &ObjectChange) -> Option<String> {
+    let version =
+        |namespace: &Value| text(namespace, "/metadata/labels/pod-security.kubernetes.io~1enforce-version");
+    let (old, new) = (change.before.as_ref().map(version).unwrap_or_default(), version(&change.after));
+    let name = &change.object.name;
+    (change.object.kind == "Namespace" && ![old.as_str(), "", "latest"].contains(&new.as_str()))
+        .then(|| format!("Namespace {name} uses the Pod Security rules of {new}, which can be weaker"))
 }
 
 /// Returns a warning if pods get more access to their node than before.
@@ -315,9 +326,9 @@ pub(super) async fn rollout(
 /// Returns a summary such as `apply Service web, Deployment web and 2 more`.
 fn summary(changes: &[ObjectChange]) -> String {
     let named = |change: &ObjectChange| format!("{} {}", change.object.kind, change.object.name);
-    let mut names: Vec<String> = changes.iter().take(MOST_NAMES).map(named).collect();
-    if changes.len() > MOST_NAMES {
-        names.push(format!("{} more", changes.len() - MOST_NAMES));
+    let mut names: Vec<String> = changes.iter().take(MAX_NAMES).map(named).collect();
+    if changes.len() > MAX_NAMES {
+        names.push(format!("{} more", changes.len() - MAX_NAMES));
     }
     format!("apply {}", listed(&names, " and "))
 }

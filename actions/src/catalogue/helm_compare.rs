@@ -8,6 +8,7 @@ use super::prelude::*;
 use crate::helm::{self, Release};
 use crate::objects::Secrets;
 use crate::policy::Scope;
+use crate::secret::HIDDEN;
 use std::collections::BTreeSet;
 
 /// Seconds until a release without workloads must be complete.
@@ -90,8 +91,11 @@ pub async fn compare(
 
 /// Hides secret values in the error of a dry run, in which the API server can quote a manifest.
 fn without_copies(error: PlanError, copies: &Secrets) -> PlanError {
-    let hidden = copies.hide(&error.to_string());
-    if hidden == error.to_string() { error } else { PlanError::Invalid(hidden) }
+    let text = error.to_string();
+    // The usual masks have run already. They may have hidden only the beginning of a copy.
+    let start = text.split_once(HIDDEN).map_or(text.clone(), |(start, _)| format!("{start}{HIDDEN}…"));
+    let hidden = copies.hide(&start);
+    if hidden == text { error } else { PlanError::Invalid(hidden) }
 }
 
 /// Returns the objects in the old and in the new manifests, without hooks.
@@ -139,5 +143,7 @@ mod tests {
         let copies = Secrets::of([&json!({"password": "k@hunter2\"x"})]);
         let error = PlanError::Invalid(r#"cannot use "login: k@hunter2\"x""#.into());
         assert!(!without_copies(error, &copies).to_string().contains("hunter2"));
+        let cut = PlanError::Invalid(r#"cannot use "postgres://app:(hidden)@hunter2@a b""#.into());
+        assert!(!without_copies(cut, &copies).to_string().contains("hunter2"));
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::compute::compute;
 use crate::objects::{configured, text};
-use crate::yaml::{MOST_ALIASED, without_lists};
+use crate::yaml::{MAX_ALIASED, without_lists};
 use serde_json::Value;
 
 /// Maximum size of a file in bytes.
@@ -24,7 +24,7 @@ fn parse(file: &str) -> Result<Vec<Value>, String> {
     let options = serde_saphyr::options! {
         // Like Kubernetes, read 0644 as an octal number.
         legacy_octal_numbers: true,
-        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MOST_ALIASED },
+        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_ALIASED },
         budget: serde_saphyr::budget! { max_total_scalar_bytes: MAX_FILE_BYTES },
     };
     let documents: Vec<Value> =

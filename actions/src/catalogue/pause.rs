@@ -58,7 +58,7 @@ fn field(subject: &LiveTarget, equals: Value) -> Condition {
 async fn plan_pause(context: PlanContext<'_>) -> Result<Plan> {
     let subject = LiveTarget::read(&context).await?;
     if subject.is_paused() {
-        return Err(PlanError::Nothing(format!("{} is paused", subject.words())));
+        return Err(PlanError::Nothing(format!("{} is already paused", subject.words())));
     }
     let mut draft = Draft::new(&subject, PatchKind::Merge, paused(true.into())).await?;
     draft.blast.of = subject.pods().await?.len() as u32;

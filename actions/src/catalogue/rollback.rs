@@ -63,13 +63,6 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let blast = &mut draft.blast;
     // In a stuck rollout, some pods still run the wanted revision. The Deployment keeps them.
     blast.pods = blast.pods.saturating_sub(wanted.pods);
-    match wanted.ready {
-        0 => {}
-        1 => blast.notes.push(format!("1 healthy pod stays: it already runs revision {}", wanted.number)),
-        ready => blast
-            .notes
-            .push(format!("{ready} healthy pods stay: they already run revision {}", wanted.number)),
-    }
     if was_rolled_back(&revisions, wanted) {
         blast.notes.push(format!(
             "revision {} was itself rolled back before; choose another one with --to, unless its fault is fixed",
@@ -177,7 +170,7 @@ mod tests {
 
     fn revision(number: u64, image: &str) -> PodRevision {
         let (template, made) = (json!({"image": image}), Timestamp::from_second(number as i64).unwrap());
-        PodRevision { number, template, cause: String::new(), pods: 0, ready: 0, made, first: number }
+        PodRevision { number, template, cause: String::new(), pods: 0, made, first: number }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The built-in kinds and those of Cluster API, with their names and API paths.
 //! For custom resources, Petrel asks the cluster (API discovery).
 
+use crate::similar;
 use ledger::Target;
 
 /// Where the API server serves a kind.
@@ -121,14 +122,8 @@ pub fn exact(target: Target) -> Target {
 
 /// Returns the known name that is most similar to a mistyped one.
 pub fn nearest(word: &str) -> Option<String> {
-    let word = word.to_ascii_lowercase();
-    words()
-        .map(|(known, _)| {
-            (strsim::damerau_levenshtein(&known, &word), strsim::jaro_winkler(&known, &word), known)
-        })
-        .filter(|(distance, _, known)| *distance <= 1 + known.len() / 4)
-        .min_by(|a, b| a.0.cmp(&b.0).then(b.1.total_cmp(&a.1)))
-        .map(|(.., known)| known)
+    let known: Vec<String> = words().map(|(known, _)| known).collect();
+    similar::nearest(word, known.iter().map(String::as_str)).map(String::from)
 }
 
 fn words() -> impl Iterator<Item = (String, &'static BuiltInKind)> {

@@ -11,6 +11,7 @@ use super::user::KubernetesUser;
 use crate::endpoint::Endpoint;
 use crate::host::HostConfig;
 use crate::metric::{MetricError, Prometheus};
+use crate::similar::nearest;
 use arc_swap::ArcSwap;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::AtomicU64;
@@ -49,12 +50,7 @@ impl Clusters {
         let all = self.all();
         all.iter().find(|cluster| cluster.name() == name).cloned().ok_or_else(|| ClusterError::Unknown {
             name: name.to_string(),
-            suggestion: all
-                .iter()
-                .map(|cluster| (strsim::damerau_levenshtein(cluster.name(), name), cluster.name()))
-                .filter(|(distance, known)| *distance <= 1 + known.len() / 4)
-                .min()
-                .map(|(_, known)| known.to_string()),
+            suggestion: nearest(name, all.iter().map(Cluster::name)).map(String::from),
         })
     }
     /// Returns the names of all clusters in the order of the configuration.

@@ -82,7 +82,7 @@ impl Gate {
     ) -> Result<(), Refusal> {
         // If the quorum names no groups, everybody who may cancel the request can approve.
         // Machines may cancel, but must never approve (G4).
-        if choice == RunChoice::Approve && (policy.is_machine(&who.person) || actor.kind() == "agent") {
+        if choice == RunChoice::Approve && (policy.is_machine(&who.person) || actor.is_agent()) {
             return Err(Refusal::Policy { reason: "Only people can approve.".into() });
         }
         let approvers: Option<&Quorum> = match (choice, asked.map(|asked| &asked.asks), &request.decision) {

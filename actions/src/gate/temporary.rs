@@ -24,7 +24,7 @@ impl Gate {
         now: Timestamp,
     ) -> Result<PlannedRequest, Unplanned> {
         let is_temporary = match &planned {
-            _ if ask.actor.kind() != "alert" => false,
+            _ if !ask.actor.is_alert() => false,
             Ok(planned) => planned.plan.blast.reverted_in_s.is_some(),
             Err(Unplanned::Refused(explained)) => explained.decision.needs_pull_request(),
             Err(_) => false,

@@ -67,7 +67,7 @@ impl Gate {
             Some(who) => who,
             None => return Ok(Decided::Refused(stranger(&policy, &ballot.actor))),
         };
-        if ballot.actor.kind() == "agent" {
+        if ballot.actor.is_agent() {
             return Ok(Decided::Refused(Refusal::Policy { reason: "AI agents cannot vote.".into() }));
         }
         // Read the request first only if necessary, because most votes need a single transaction.

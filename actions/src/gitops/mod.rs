@@ -24,7 +24,7 @@ const WITHIN: Duration = Duration::from_secs(2);
 /// Maximum number of changes in a plan that are checked for warnings.
 const MAX_CHECKED_CHANGES: usize = 20;
 /// Maximum number of owners above an object. A Deployment of an operator has one or two.
-const MOST_OWNERS: usize = 4;
+const MAX_OWNERS: usize = 4;
 
 /// A change that can affect any field.
 static ANYTHING: Value = Value::Null;
@@ -148,7 +148,7 @@ async fn operated(cluster: &Cluster, object: &ObjectRef, seen: Value, change: &V
         return None;
     }
     let (mut top, mut name) = (seen, String::new());
-    for _ in 0..MOST_OWNERS {
+    for _ in 0..MAX_OWNERS {
         let Some(above) = above(&top, object) else { break };
         name = words(&above);
         top = cluster.get(&above).await.unwrap_or_default();

@@ -67,7 +67,7 @@ pub struct RevertPrediction {
 
 /// Maximum of [`RevertPrediction::within_s`].
 /// Petrel does not wait longer for a tool to revert a change.
-const MOST_WAIT_S: u32 = 600;
+const MAX_WAIT_S: u32 = 600;
 
 /// Prints `Argo CD (application shop)`.
 impl fmt::Display for Owner {
@@ -232,7 +232,7 @@ fn next_reconciliation(spec: &Value) -> (String, Option<u32>) {
         Some(..=1) => "within a minute".into(),
         Some(minutes) => format!("within {minutes} minutes"),
     };
-    (when, within_s.map(|seconds| seconds.min(MOST_WAIT_S)))
+    (when, within_s.map(|seconds| seconds.min(MAX_WAIT_S)))
 }
 
 /// Returns the change without the fields that the GitOps tool ignores in this object.

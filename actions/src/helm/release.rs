@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, ClusterError, Result, without_objects};
 use crate::compute::compute;
 use crate::json;
 use crate::objects::{Secrets, masked, text, yaml};
-use crate::yaml::{MOST_ALIASED, without_lists};
+use crate::yaml::{MAX_ALIASED, without_lists};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use flate2::read::GzDecoder;
@@ -255,7 +255,7 @@ pub async fn objects(
     let options = serde_saphyr::options! {
         // Accept duplicate keys like Helm, because charts often set a label twice.
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
-        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MOST_ALIASED },
+        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_ALIASED },
     };
     let read = || serde_saphyr::from_multiple_with_options(manifest, options);
     let documents: Vec<Value> = compute(manifest.len(), read).map_err(|_| ClusterError::Invalid {

@@ -43,26 +43,20 @@ pub async fn protect_secrets(
         return Ok(Vec::new());
     }
     let given = given_values(cluster, set, values).await?;
-    let text = exact(&given);
     // Many charts execute values as templates, with the function `tpl`.
-    let has_template = text.contains("{{");
-    if has_template && chart.may_look_up {
+    if chart.may_look_up && exact(&given).contains("{{") {
         return Err("values cannot contain {{, because this chart may read Secrets of the cluster".into());
     }
     if !is_harmless(chart, before, before) {
         let why = "the release has a value with {{, and this chart may read Secrets of the cluster";
         return Err(format!("{why}; remove the value with plain Helm first"));
     }
-    // If a chart prints a value without quotes, its next lines can move a secret to another field.
-    let has_lines =
-        [r"\n", r"\r", r"\u0085", r"\u2028", r"\u2029"].iter().any(|escape| text.contains(escape));
     let kept = kept_secrets(&before.config, &shown, &given);
     let reader = match chart.name.as_deref() {
         _ if kept.is_empty() => return Ok(kept),
         None => "an uploaded chart",
         name if name != before.chart.metadata["name"].as_str() => "another chart",
-        _ if has_template => "a value with {{",
-        _ if has_lines => "a value with several lines",
+        _ if has_syntax(&given) => "a value with several lines, or with quotes, brackets, ! or \\",
         _ => return Ok(kept),
     };
     Err(write_again(&format!("{reader} could read the stored secrets"), &kept))
@@ -80,6 +74,20 @@ pub fn check_copies(before: &Release, after: &Release, kept: &[String]) -> Resul
         return Ok(());
     }
     Err(write_again("the diff would show a stored secret", kept))
+}
+
+/// Returns true if values contain characters that mean something in templates or in YAML. If a chart
+/// prints such a value next to a secret, the value can move, split or decode the secret.
+fn has_syntax(values: &Value) -> bool {
+    let is_syntax = |c: char| c.is_control() || "{[!\\\"'\u{2028}\u{2029}".contains(c);
+    match values {
+        Value::String(text) => text.contains(is_syntax),
+        Value::Array(items) => items.iter().any(has_syntax),
+        Value::Object(fields) => {
+            fields.iter().any(|(name, value)| name.contains(is_syntax) || has_syntax(value))
+        }
+        _ => false,
+    }
 }
 
 fn write_again(why: &str, names: &[String]) -> String {
@@ -121,6 +129,16 @@ mod tests {
         assert_eq!(check(json!({"data": {"login": "app hunter2"}})), Ok(()));
         assert!(check(json!({"spec": [{"image": "x hunter2"}]})).is_err());
         assert!(check(json!({"data": {"hunter2": ""}})).is_err());
+    }
+
+    #[test]
+    fn templates_tags_and_escapes_in_values_are_syntax() {
+        for text in ["{{ .Values }}", "a\nb: c", "!!binary", "\u{1b}[", "\"\\x", "[a"] {
+            assert!(has_syntax(&json!({"list": [text]})) && has_syntax(&json!({text: 1})), "{text}");
+        }
+        let plain =
+            json!({"image": {"tag": "1.5+a"}, "url": "https://a.example/?b=1&c=2", "cron": "*/5 * * * *"});
+        assert!(!has_syntax(&plain));
     }
 
     #[test]

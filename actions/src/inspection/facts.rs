@@ -138,18 +138,18 @@ fn part(kind: &'static str, object: Value) -> Value {
             object.insert("status".into(), status);
         }
         "Pod" => {
-            keep(object.get_mut("spec"), &["nodeName", "hostNetwork"]);
-            keep(object.get_mut("status"), &["phase", "conditions", "containerStatuses"]);
+            retain_fields(object.get_mut("spec"), &["nodeName", "hostNetwork"]);
+            retain_fields(object.get_mut("status"), &["phase", "conditions", "containerStatuses"]);
         }
-        "Node" => keep(object.get_mut("status"), &["conditions", "nodeInfo"]),
+        "Node" => retain_fields(object.get_mut("status"), &["conditions", "nodeInfo"]),
         _ => {}
     }
-    keep(object.get_mut("metadata"), &["name", "namespace", "labels", "ownerReferences"]);
+    retain_fields(object.get_mut("metadata"), &["name", "namespace", "labels", "ownerReferences"]);
     object.insert("kind".into(), kind.into());
     Value::Object(object)
 }
 
-fn keep(value: Option<&mut Value>, names: &[&str]) {
+fn retain_fields(value: Option<&mut Value>, names: &[&str]) {
     if let Some(Value::Object(fields)) = value {
         fields.retain(|name, _| names.contains(&name.as_str()));
     }

@@ -4,11 +4,15 @@ use crate::secret::hide;
 
 /// Removes control characters and hides secrets (G12).
 pub fn redact(text: &str) -> String {
-    hide(&text.lines().map(without_control).collect::<Vec<_>>().join("\n"))
+    hide(&without_control(text))
 }
 
-/// Removes terminal colours and other control characters, except tabs.
-fn without_control(line: &str) -> String {
+/// Removes terminal colours and other control characters, except tabs and line breaks.
+pub(super) fn without_control(text: &str) -> String {
+    text.lines().map(clean_line).collect::<Vec<_>>().join("\n")
+}
+
+fn clean_line(line: &str) -> String {
     let mut clean = String::with_capacity(line.len());
     let mut characters = line.chars().peekable();
     while let Some(character) = characters.next() {

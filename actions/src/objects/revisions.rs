@@ -20,8 +20,6 @@ pub struct PodRevision {
     pub cause: String,
     /// How many pods run this revision now. Always 0 except for Deployments.
     pub pods: u32,
-    /// How many of these pods are ready.
-    pub ready: u32,
     pub made: Timestamp,
     /// The first number that Kubernetes gave this revision.
     /// A revision gets a new number when its Deployment returns to it.
@@ -58,7 +56,6 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
                 }),
                 cause: text(object, "/metadata/annotations/kubernetes.io~1change-cause"),
                 pods: object["status"]["replicas"].as_u64().unwrap_or(0) as u32,
-                ready: object["status"]["readyReplicas"].as_u64().unwrap_or(0) as u32,
                 made: text(object, "/metadata/creationTimestamp").parse().unwrap_or_default(),
                 first: earlier.and_then(|numbers| numbers.split(',').next()?.parse().ok()).unwrap_or(number),
             })

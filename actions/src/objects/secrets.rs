@@ -1,7 +1,7 @@
 //! Finds copies of secrets. A Helm chart can write its values to any place, without their names.
 
 use super::mask::{Hidden, mask};
-use super::redact::redact;
+use super::redact::{redact, without_control};
 use crate::secret::HIDDEN;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use regex::Regex;
@@ -56,7 +56,8 @@ impl Secrets {
         if !self.patterns.iter().any(|one| one.is_match(text)) {
             return Vec::new();
         }
-        let (shown, hidden) = split_by_masks(text);
+        // Removing a terminal sequence can also remove the first letter of a copy.
+        let (shown, hidden) = split_by_masks(&without_control(text));
         let is_cut = |copy: &&str| {
             let whole = hidden.iter().chain([&shown]).map(|part| part.matches(*copy).count());
             whole.sum::<usize>() < text.matches(*copy).count()
@@ -218,6 +219,12 @@ mod tests {
             assert!(secrets.are_cut_in(text));
             assert_eq!(secrets.hide(text), "cannot parse postgres://app:(hidden)@db");
         }
+    }
+
+    #[test]
+    fn a_terminal_sequence_does_not_cut_a_stored_secret() {
+        let secrets = Secrets::of([&json!({"password": "Sw0rdfishTail"})]);
+        assert!(!secrets.hide("unknown mode for \u{1b}[:Sw0rdfishTail").contains("rdfish"));
     }
 
     #[test]

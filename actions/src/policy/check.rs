@@ -6,6 +6,7 @@ use super::types::Who;
 use super::vocabulary::{ChangeVariables, ONLY_FOR_CHANGES, VARIABLES, Variables, WEEKDAYS};
 use crate::catalogue::catalogue;
 use crate::shorten::cut;
+use crate::similar::nearest;
 use cel::common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, SelectExpr, SourceInfo, operators};
 use cel::common::types::CelBool;
 use cel::{Context, Env, ExecutionError, IdedExpr, Value};
@@ -87,7 +88,7 @@ impl<'a> ConditionChecker<'a> {
     }
 
     /// Type-checks the condition; it must return a boolean.
-    pub fn whole(&mut self, expression: &IdedExpr) -> Result<()> {
+    pub fn check_condition(&mut self, expression: &IdedExpr) -> Result<()> {
         let depends = self.walk(expression)?;
         match Value::resolve_val(expression, &self.sample) {
             Ok(value) if !depends.params && value.downcast_ref::<CelBool>().is_none() => {
@@ -153,13 +154,13 @@ impl<'a> ConditionChecker<'a> {
         let [root, fields @ ..] = names else { return Ok(Depends::default()) };
         let Some((_, known)) = VARIABLES.iter().find(|(name, _)| name == root) else {
             let all = VARIABLES.iter().map(|(name, _)| *name).collect::<Vec<_>>();
-            return Err(self.fault(node, format!("there is no variable '{root}'{}", which(root, &all))));
+            return Err(self.fault(node, format!("there is no variable '{root}'{}", suggestion(root, &all))));
         };
         if let Some(field) = fields.first().filter(|field| *root != "params" && !known.contains(field)) {
             let message = if known.is_empty() {
                 format!("{root} is a plain value and has no field '{field}'")
             } else {
-                format!("{root} has no field '{field}'{}", which(field, known))
+                format!("{root} has no field '{field}'{}", suggestion(field, known))
             };
             return Err(self.fault(node, message));
         }
@@ -181,7 +182,9 @@ impl<'a> ConditionChecker<'a> {
         // CEL represents operators and macros as functions whose names start with these characters.
         let is_operator = name.starts_with(['_', '@', '!', '-']);
         if !is_operator && !FUNCTIONS.contains(&name) {
-            return Err(self.fault(node, format!("there is no function '{name}'{}", which(name, FUNCTIONS))));
+            return Err(
+                self.fault(node, format!("there is no function '{name}'{}", suggestion(name, FUNCTIONS)))
+            );
         }
         let mut depends = self.all(&call.args)?;
         if let Some(target) = &call.target {
@@ -287,8 +290,12 @@ impl<'a> ConditionChecker<'a> {
         for value in values(with) {
             let Expr::Literal(LiteralValue::String(text)) = &value.expr else { continue };
             if !known.contains(&text.inner()) {
-                let message =
-                    format!("{} is never '{}'{}", names.join("."), text.inner(), which(text.inner(), &known));
+                let message = format!(
+                    "{} is never '{}'{}",
+                    names.join("."),
+                    text.inner(),
+                    suggestion(text.inner(), &known)
+                );
                 return Err(self.fault(value, message));
             }
         }
@@ -347,13 +354,11 @@ fn path(mut expression: &Expr) -> Option<Vec<&str>> {
 }
 
 /// Returns a hint for an unknown word: the most similar known word, or all known words.
-pub(crate) fn which(word: &str, known: &[&str]) -> String {
-    let near =
-        known.iter().map(|name| (strsim::jaro_winkler(word, name), *name)).max_by(|a, b| a.0.total_cmp(&b.0));
-    match near {
-        Some((likeness, name)) if likeness > 0.82 => format!("; did you mean '{name}'?"),
-        Some(_) => format!("; expected one of: {}", known.join(", ")),
-        None => "; none exist yet".to_string(),
+pub(crate) fn suggestion(word: &str, known: &[&str]) -> String {
+    match nearest(word, known.iter().copied()) {
+        Some(name) => format!("; did you mean '{name}'?"),
+        None if known.is_empty() => "; none exist yet".to_string(),
+        None => format!("; expected one of: {}", known.join(", ")),
     }
 }
 

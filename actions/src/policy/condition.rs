@@ -34,7 +34,7 @@ impl Condition {
         }
         let program = env.compile(text).map_err(|errors| syntax(text, &errors))?;
         let mut check = ConditionChecker::new(names, env, program.source_info());
-        check.whole(program.expression())?;
+        check.check_condition(program.expression())?;
         let (expression, warnings) = (program.expression().clone(), check.warnings);
         Ok(Condition { text: text.to_string(), expression, warnings })
     }

@@ -288,7 +288,7 @@ impl Policy {
     fn apply(&self, rule: &Rule, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Decision {
         let name = rule.name.clone();
         // A dry run changes nothing. An agent's dry run needs the reason for its later request.
-        let is_preview = asked.ask.dry_run && asked.ask.actor.kind() != "agent";
+        let is_preview = asked.ask.dry_run && !asked.ask.actor.is_agent();
         if rule.needs_why && !is_preview && !has_why(asked.ask) {
             evaluation.note(format!("rule \"{name}\": needs a reason, and none was given"));
             return Decision::missing_why(name);

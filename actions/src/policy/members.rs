@@ -1,6 +1,6 @@
 //! Reads the people, machines and on-call schedules of a policy file.
 
-use super::check::{IDENTITY_KINDS, which};
+use super::check::{IDENTITY_KINDS, suggestion};
 use super::compiled::{Member, Rotation};
 use super::file;
 use super::source::PolicyText;
@@ -83,7 +83,7 @@ fn identity(source: &PolicyText<'_>, text: &Spanned<String>, human: bool) -> Res
         text.get_ref().parse().map_err(|error: NotAnActor| source.at(text, error.to_string()))?;
     let kind = identity.kind();
     if !IDENTITY_KINDS.contains(&kind) {
-        let message = format!("there is no kind of identity '{kind}'{}", which(kind, IDENTITY_KINDS));
+        let message = format!("there is no kind of identity '{kind}'{}", suggestion(kind, IDENTITY_KINDS));
         return Err(source.at(text, message));
     }
     let is_alone = matches!(kind, "alert" | "schedule" | "forecast");
@@ -131,7 +131,7 @@ pub fn nobody_in<'a>(
 ) -> PolicyError {
     let name = group.get_ref();
     let known: Vec<&str> = known.collect();
-    source.at(group, format!("nobody is in the group '{name}'{}", which(name, &known)))
+    source.at(group, format!("nobody is in the group '{name}'{}", suggestion(name, &known)))
 }
 
 /// Reads a name of letters, digits and `marks`.

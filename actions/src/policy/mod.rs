@@ -27,7 +27,7 @@ mod vocabulary;
 mod voters;
 
 pub use calendar::FreezeWindow;
-pub(crate) use check::which;
+pub(crate) use check::suggestion;
 pub use compiled::Policy;
 pub use compliance::Compliance;
 pub use decide::DEFAULT_RULE;

@@ -1,6 +1,6 @@
 //! Compiles a policy file. Reports mistakes with line and column.
 
-use super::check::{ConditionError, which};
+use super::check::{ConditionError, suggestion};
 use super::compiled::{Member, Policy};
 use super::condition::{Condition, environment, with_big_stack};
 use super::file::{OneOrMany, Verdict};
@@ -315,7 +315,7 @@ impl RuleReader<'_> {
             } else {
                 return Err(self
                     .source
-                    .at(words, format!("there is no action '{word}'{}", which(word, &known))));
+                    .at(words, format!("there is no action '{word}'{}", suggestion(word, &known))));
             }
         }
         if actions.is_empty() {

@@ -27,8 +27,8 @@ impl Runbook {
         if let Some(same) = known.iter().find(|one| one.runbook == self) {
             return *same;
         }
-        let definition = keep(self.definition());
-        let loaded: &'static RunbookAction = keep(RunbookAction { runbook: self, definition });
+        let definition = leak(self.definition());
+        let loaded: &'static RunbookAction = leak(RunbookAction { runbook: self, definition });
         known.push(loaded);
         loaded
     }
@@ -46,7 +46,7 @@ impl Runbook {
             name: text(&self.name),
             about: text(&self.about),
             targets: Targets {
-                kinds: keep([text(&kind)]),
+                kinds: leak([text(&kind)]),
                 refusal: text(&format!("does not fit {}", self.name)),
                 many: self.many,
             },
@@ -60,7 +60,7 @@ impl Runbook {
 
 /// Converts a permission to the form that action definitions use.
 fn declared(right: Right) -> (&'static [Verb], &'static [RbacResource]) {
-    (keep([right.verb]), keep([right.resource]))
+    (leak([right.verb]), leak([right.resource]))
 }
 
 impl Action for RunbookAction {
@@ -139,7 +139,7 @@ fn short_kind(kind: &str) -> String {
     }
 }
 
-fn keep<T>(value: T) -> &'static T {
+fn leak<T>(value: T) -> &'static T {
     Box::leak(Box::new(value))
 }
 

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum duration of one step in seconds: half a year.
 const LONGEST_S: f64 = 183.0 * 86_400.0;
-const MOST_STEPS: usize = 2_000;
+const MAX_STEPS: usize = 2_000;
 /// How many seconds the runner waits for a cluster that does not respond.
 const PATIENCE_S: u32 = 300;
 
@@ -225,9 +225,9 @@ impl Planner<'_> {
                         planned.extend(self.call(name, arguments, binds.as_deref()).await?);
                     }
                 }
-                if planned.len() > MOST_STEPS {
+                if planned.len() > MAX_STEPS {
                     let why =
-                        format!("the plan would have more than {MOST_STEPS} steps; choose fewer objects");
+                        format!("the plan would have more than {MAX_STEPS} steps; choose fewer objects");
                     return Err(PlanError::Invalid(why));
                 }
             }

@@ -278,7 +278,7 @@ impl<'a> Attempt<'a> {
         let (ledger, fence, now) = (&self.runner.ledger, self.hold.fence(), now());
         self.hold.write(|| ledger.intend_step(fence, phase, index, &intent, now)).await?;
         let (state, outcome, ended_at) = (StepState::Intended, None, None);
-        self.keep(StepRecord { phase, index, state, intent, outcome, intended_at: now, ended_at });
+        self.set_record(StepRecord { phase, index, state, intent, outcome, intended_at: now, ended_at });
         Ok(now)
     }
 
@@ -288,7 +288,7 @@ impl<'a> Attempt<'a> {
         self.intend(phase, index, &intent).await.map(drop)
     }
 
-    fn keep(&mut self, record: StepRecord) {
+    fn set_record(&mut self, record: StepRecord) {
         self.records.retain(|old| (old.phase, old.index) != (record.phase, record.index));
         self.records.push(record);
     }
@@ -339,7 +339,7 @@ impl<'a> Attempt<'a> {
         let (ledger, fence, now) = (&self.runner.ledger, self.hold.fence(), now());
         self.hold.write(|| ledger.end_untried_step(fence, index, state, &outcome, now)).await?;
         let (intent, outcome, ended_at) = (Value::Null, Some(outcome), Some(now));
-        self.keep(StepRecord {
+        self.set_record(StepRecord {
             phase: Phase::Act,
             index,
             state,

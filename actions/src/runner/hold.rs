@@ -78,8 +78,8 @@ impl RunLease {
         self.poke.notify_one();
     }
 
-    /// Renews the lease every third of its duration, until another worker may hold the run.
-    pub async fn keep(&self) -> Exit {
+    /// Renews the lease three times per lease period. Returns when the lease may be lost.
+    pub async fn renew_until_lost(&self) -> Exit {
         loop {
             tokio::select! {
                 () = sleep(self.lease / 3) => {}
@@ -225,7 +225,7 @@ mod tests {
         });
         tokio::select! {
             biased;
-            exit = hold.keep() => panic!("the heartbeat interrupted the write: {exit:?}"),
+            exit = hold.renew_until_lost() => panic!("the heartbeat interrupted the write: {exit:?}"),
             written = write => written.unwrap(),
         }
     }

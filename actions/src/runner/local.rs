@@ -38,7 +38,7 @@ impl Attempt<'_> {
         };
         let key = format!("told:{}:{}:{index}", self.claim.run.id, phase.as_str());
         let message = json!(RunMessage { told_by: request.id, text });
-        self.hold.write(|| ledger.say(&key, place, None, &message)).await?;
+        self.hold.write(|| ledger.post(&key, place, None, &message)).await?;
         Ok(StepResult::Done)
     }
 }

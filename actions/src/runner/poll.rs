@@ -23,10 +23,10 @@ const AT_ONCE: usize = 16;
 
 /// Interrupts waiting runs whose targets a break-glass request needs.
 /// This loop is separate, because emergencies must not wait for slow clusters.
-pub(super) async fn leave_targets(runner: Arc<Runner>, stop: CancellationToken) {
+pub(super) async fn preempt_waiting_runs(runner: Arc<Runner>, stop: CancellationToken) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &stop);
     while ticker.next().await {
-        if let Err(error) = runner.ledger.leave_targets(Timestamp::now()).await {
+        if let Err(error) = runner.ledger.preempt_waiting_runs(Timestamp::now()).await {
             tracing::warn!(%error, "cannot interrupt waiting runs for break-glass requests; trying again");
         }
     }

@@ -42,7 +42,7 @@ impl Runner {
         }));
         beside.spawn(supervise(state.clone(), |(runner, stop)| waiting::release(runner, stop)));
         beside.spawn(supervise(state.clone(), |(runner, stop)| poll::wake(runner, stop)));
-        beside.spawn(supervise(state.clone(), |(runner, stop)| poll::leave_targets(runner, stop)));
+        beside.spawn(supervise(state.clone(), |(runner, stop)| poll::preempt_waiting_runs(runner, stop)));
         beside.spawn(supervise(state, |(runner, stop)| keys::report_missing(runner.ledger.clone(), stop)));
         let wakes = runner.ledger.wakes();
         let mut ticker = Ticker::new(POLL, &stop).woken_by(wakes, |wake| *wake == Wake::Run, Duration::ZERO);
@@ -104,7 +104,7 @@ impl Runner {
             // Poll the heartbeat first, so that the work stops at once if the lease is lost.
             let exit = tokio::select! {
                 biased;
-                exit = hold.keep() => exit,
+                exit = hold.renew_until_lost() => exit,
                 // The future is in a box, because its state is too large for a thread's stack.
                 exit = Box::pin(execute(&self, &hold, &claim)) => exit,
             };

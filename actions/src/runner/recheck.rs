@@ -71,7 +71,7 @@ impl Attempt<'_> {
                 Err(error) => {
                     return Err(never(
                         &format!("the plan is no longer valid: {error}"),
-                        "Check the target, and request the change again if it is still needed.",
+                        "Request the change again if it is still needed.",
                     ));
                 }
             };

@@ -2,15 +2,12 @@
 
 use super::{FieldLookup, Schema, SchemasByVersion};
 use crate::objects::listed;
+use crate::similar::nearest;
 use crate::yaml::{YamlField, YamlNode};
 use serde::Serialize;
 
 /// Maximum number of problems that are returned.
 const MAX_PROBLEMS: usize = 20;
-/// How similar a known name must be to be suggested for a misspelt one, from 0 to 1.
-const SIMILAR: f64 = 0.8;
-/// Maximum length in bytes of names that are compared with known names.
-const MAX_NAME_BYTES: usize = 200;
 
 #[derive(Debug, PartialEq, Serialize)]
 pub struct SchemaProblem {
@@ -157,10 +154,7 @@ fn words(kind: &str) -> &'static str {
 
 /// Returns a suggestion such as `; did you mean replicas?`, or an empty text.
 fn similar<'n>(word: &str, names: impl Iterator<Item = &'n str>) -> String {
-    let names = names.filter(|_| word.len() <= MAX_NAME_BYTES);
-    let scored = names.map(|name| (strsim::jaro_winkler(word, name), name));
-    let best = scored.filter(|(score, _)| *score > SIMILAR).max_by(|a, b| a.0.total_cmp(&b.0));
-    best.map(|(_, name)| format!("; did you mean {name}?")).unwrap_or_default()
+    nearest(word, names).map(|name| format!("; did you mean {name}?")).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -220,7 +214,7 @@ spec: {anything: 1}
         let wrong = "  replica: 3\n".repeat(1_000);
         let file = format!("apiVersion: apps/v1\nkind: Deployment\nspec:\n{wrong}");
         assert_eq!(check(&file, &known()).len(), MAX_PROBLEMS);
-        let long = format!("apiVersion: apps/v1\nkind: Deployment{}\n", "t".repeat(MAX_NAME_BYTES));
+        let long = format!("apiVersion: apps/v1\nkind: Deployment{}\n", "t".repeat(300));
         assert!(!check(&long, &known())[0].text.contains("did you mean"));
     }
 

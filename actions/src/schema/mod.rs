@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Maximum number of references to follow from one schema to the next.
-const MOST_REFERENCES: usize = 5;
+const MAX_REFERENCES: usize = 5;
 
 /// The schemas of the API versions in a file. `None` if the cluster does not serve the version.
 pub type SchemasByVersion = BTreeMap<String, Option<Arc<Schemas>>>;
@@ -79,7 +79,7 @@ impl<'s> Schema<'s> {
     /// Returns a schema after following its references.
     fn of(all: &'s Map<String, Value>, value: &'s Value) -> Schema<'s> {
         let mut own = value;
-        for _ in 0..MOST_REFERENCES {
+        for _ in 0..MAX_REFERENCES {
             let name = own["$ref"].as_str().or(own["allOf"][0]["$ref"].as_str());
             match name.and_then(|name| all.get(name.rsplit('/').next()?)) {
                 Some(next) => own = next,

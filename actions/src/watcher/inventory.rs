@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 /// Maximum number of objects in a batch, and the approximate size of their configurations in bytes.
 const MAX_BATCH_OBJECTS: usize = 500;
-const MOST_BYTES: usize = 4 << 20;
+const MAX_BYTES: usize = 4 << 20;
 
 type Digests = HashMap<Uuid, i64>;
 
@@ -99,7 +99,7 @@ impl Inventory {
     }
 
     pub fn is_full(&self) -> bool {
-        self.pending.len() + self.gone.len() >= MAX_BATCH_OBJECTS || self.pending_bytes >= MOST_BYTES
+        self.pending.len() + self.gone.len() >= MAX_BATCH_OBJECTS || self.pending_bytes >= MAX_BYTES
     }
 
     /// Returns the changes that must be stored now.

@@ -68,7 +68,7 @@ async fn a_paused_deployment_is_neither_restarted_nor_rolled_back() {
     );
     assert_eq!(
         refusal(&environment, "pause deploy/checkout").await,
-        "nothing to do: Deployment checkout is paused"
+        "nothing to do: Deployment checkout is already paused"
     );
 }
 

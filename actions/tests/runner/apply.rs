@@ -111,6 +111,9 @@ async fn pods_that_can_take_over_their_node_are_a_high_risk() {
 #[tokio::test]
 async fn another_service_account_and_weaker_pod_security_are_a_high_risk() {
     let env = Environment::new("runner_apply_powers").await;
+    // Use an administrator, because the generated roles cannot change namespaces.
+    env.admin();
+    let env = env.configured(|config| config.kubeconfig.as_mut().expect("a file").set_file_name("admin"));
     let mut web = deployment("web", 1, "shop/app:1");
     web["spec"]["template"]["spec"]["serviceAccountName"] = "admin".into();
     let namespace = |level: &str| {
@@ -118,7 +121,10 @@ async fn another_service_account_and_weaker_pod_security_are_a_high_risk() {
         json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
     };
     env.practice.apply(namespace("restricted"));
+    let mut pinned = namespace("restricted");
+    pinned["metadata"]["labels"]["pod-security.kubernetes.io/enforce-version"] = "v1.0".into();
     for (object, warning) in [
+        (pinned, "Namespace tools uses the Pod Security rules of v1.0, which can be weaker"),
         (web, "Deployment web gets the rights of the service account admin"),
         (namespace("baseline"), "Namespace tools lowers its Pod Security level to baseline"),
     ] {

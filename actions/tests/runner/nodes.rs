@@ -41,7 +41,7 @@ fn workers(env: &Environment) -> Value {
 
 /// Acts like Cluster API after a change of `replicas`.
 /// Creates machines, and updates the status of the pool when their nodes exist.
-async fn keep(env: &Environment) {
+async fn provide_machines(env: &Environment) {
     let wanted = eventually("more nodes to be wanted", || async {
         workers(env)["spec"]["replicas"].as_u64().filter(|wanted| *wanted != 3)
     })
@@ -66,7 +66,7 @@ async fn a_pool_grows_to_what_its_pods_need_and_is_verified_by_its_own_status() 
 
     let _runner = env.runner("w1").await;
     let id = env.ask("scale-nodes md/workers").await;
-    keep(&env).await;
+    provide_machines(&env).await;
     env.ends(id, RequestState::Succeeded).await;
     let request = env.view(id).await.request;
     // The pods need three nodes.

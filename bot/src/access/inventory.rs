@@ -2,7 +2,10 @@
 //! object. In clusters with `impersonate = true`, their own Kubernetes rights must let them list
 //! it.
 
-use crate::{app::App, cards::draw};
+use crate::{
+    app::App,
+    cards::{Card, draw},
+};
 use actions::{
     identity,
     policy::{Access, Scope, Who},
@@ -104,13 +107,31 @@ impl App {
                 return Some(format!("Petrel has not read {name} yet"));
             };
             let missing = one.missing.join(", ");
-            let age = now.duration_since(one.at);
-            match age > CURRENT {
-                true => Some(format!("The data of {name} is {} old", draw::length(age.as_secs()))),
-                false if missing.is_empty() => None,
-                false => Some(format!("Not shown: {missing}, which Petrel cannot watch in {name}")),
-            }
+            let incomplete = || format!("Not shown: {missing}, which Petrel cannot watch in {name}");
+            age_note(name, one.at, now).or_else(|| (!missing.is_empty()).then(incomplete))
         };
         Ok(clusters.iter().filter_map(note).collect())
     }
+
+    /// Begins the text of a card with a note if the inventory of these clusters is out of date.
+    pub async fn with_age(
+        &self,
+        card: Card,
+        clusters: &[String],
+        now: Timestamp,
+    ) -> Result<Card, LedgerError> {
+        let watched = self.ledger.watched_clusters().await?;
+        let oldest = watched.iter().filter(|one| clusters.contains(&one.cluster)).map(|one| one.at).min();
+        // Other readers of the card may not know all of several clusters.
+        let name = if let [only] = clusters { only } else { "one cluster" };
+        let Some(note) = oldest.and_then(|at| age_note(name, at, now)) else { return Ok(card) };
+        let text = format!("{note}. {}", card.text.as_deref().unwrap_or_default());
+        Ok(Card { text: Some(text.trim_end().into()), ..card })
+    }
+}
+
+/// Returns a note if Petrel has not read a cluster recently.
+fn age_note(cluster: &str, read_at: Timestamp, now: Timestamp) -> Option<String> {
+    let age = now.duration_since(read_at);
+    (age > CURRENT).then(|| format!("The data of {cluster} is {} old", draw::length(age.as_secs())))
 }

@@ -23,8 +23,8 @@ use futures::future::join_all;
 use heal::incident::{Handling, Incident};
 use jiff::Timestamp;
 use ledger::{
-    Actor, Entry, EntryFilter, IncidentId, LedgerError, Place, Refusal, Request, RequestFilter, RequestId,
-    RequestState, RequestView,
+    Actor, Entry, EntryFilter, IncidentFilter, IncidentId, LedgerError, Place, Refusal, Request,
+    RequestFilter, RequestId, RequestState, RequestView,
 };
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ const BATCH: u32 = 200;
 /// Maximum number of database queries for one page of a list.
 const BATCHES: usize = 20;
 /// Maximum number of incidents to search for a person who may not read all of them.
-const MOST_INCIDENTS: u32 = 2_000;
+const MAX_INCIDENTS: u32 = 2_000;
 
 impl App {
     pub fn may_query(&self, who: &Who, access: &Access, now: Timestamp) -> Result<(), Refusal> {
@@ -222,12 +222,12 @@ impl App {
     pub async fn incidents_for(
         &self,
         who: &Who,
-        open: bool,
-        limit: u32,
+        filter: IncidentFilter,
         now: Timestamp,
     ) -> Result<Vec<(Incident, Handling)>, LedgerError> {
-        let most = if self.may_read_everything(who, now) { limit } else { MOST_INCIDENTS };
-        let mut incidents = self.ledger.incidents(open, most).await?;
+        let limit = filter.limit;
+        let most = if self.may_read_everything(who, now) { limit } else { MAX_INCIDENTS };
+        let mut incidents = self.ledger.find_incidents(&IncidentFilter { limit: most, ..filter }).await?;
         incidents.retain(|(incident, _)| self.may_query(who, &guard::incident(&incident.group), now).is_ok());
         incidents.truncate(limit as usize);
         Ok(incidents)
@@ -264,7 +264,7 @@ impl App {
             }
             let policy = self.policy.current();
             let own = |entry: &Entry| {
-                let actor = entry.actor.parse::<Actor>().ok().filter(|actor| actor.kind() != "alert");
+                let actor = entry.actor.parse::<Actor>().ok().filter(|actor| !actor.is_alert());
                 actor.and_then(|actor| policy.who(&actor)).is_some_and(|by| by.person == who.person)
             };
             let shown = |entry: &Entry| {

@@ -6,7 +6,7 @@ use crate::app::App;
 use actions::policy::{IncidentAction, Who};
 use heal::incident::{Handling, Incident, Silence};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Asks, Decision, LedgerError, Quorum, Request, RequestState, RequestView};
+use ledger::{Asks, Decision, IncidentFilter, LedgerError, Quorum, Request, RequestState, RequestView};
 
 /// Requesters see their unapproved request in the list this long before it expires.
 const SOON: SignedDuration = SignedDuration::from_mins(10);
@@ -67,7 +67,8 @@ impl App {
             let labels = self.labels(&access.cluster);
             policy.may_act_on_incident(IncidentAction::Take, who, &access, &labels, now).is_ok()
         };
-        let open = self.incidents_for(who, true, MAX_ITEMS, now).await?.into_iter();
+        let filter = IncidentFilter { open: true, limit: MAX_ITEMS, ..IncidentFilter::default() };
+        let open = self.incidents_for(who, filter, now).await?.into_iter();
         let unattended = open.filter(|(incident, handling)| {
             // A note or a reason shows that the rules were already checked for this incident.
             let has_been_looked_at = handling.note.is_some() || handling.rests.is_some();

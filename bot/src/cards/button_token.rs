@@ -10,7 +10,7 @@ use ledger::{Digest, RequestId};
 use sha2::{Digest as _, Sha256};
 
 /// Maximum length of a button's id.
-const MOST_ID: usize = 24;
+const MAX_ID: usize = 24;
 /// Length of the checksum in bytes.
 const CHECKSUM: usize = 5;
 /// Length of the binary token in bytes: flags, request id, digest, checksum.
@@ -61,7 +61,7 @@ impl ButtonToken {
     /// Parses the text of a button. Platforms can send any text, so this can fail.
     pub fn decode(text: &str) -> Result<ButtonToken, InvalidButtonToken> {
         let (button, rest) = text.split_once('.').ok_or(InvalidButtonToken)?;
-        let is_id = (1..=MOST_ID).contains(&button.len())
+        let is_id = (1..=MAX_ID).contains(&button.len())
             && button.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
         let bytes = URL_SAFE_NO_PAD.decode(rest).map_err(|_| InvalidButtonToken)?;
         let bytes: [u8; BYTES] = bytes.try_into().map_err(|_| InvalidButtonToken)?;

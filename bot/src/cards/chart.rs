@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 /// Width and height in pixels. Text stays readable at the width of a chat message.
 const SIZE: (u32, u32) = (860, 380);
 /// Maximum number of drawn points, about two per pixel column.
-const MOST_POINTS: usize = 1_600;
+const MAX_POINTS: usize = 1_600;
 /// Length of the drawn history, as a multiple of the forecast horizon.
 const HORIZONS_BACK: usize = 5;
 
@@ -236,10 +236,10 @@ fn dark_rules() -> String {
 fn thinned<'a>(values: impl IntoIterator<Item = &'a f64>, first: usize) -> Vec<(f64, f64)> {
     let points: Vec<(f64, f64)> =
         values.into_iter().enumerate().skip(first).map(|(index, value)| (index as f64, *value)).collect();
-    if points.len() <= MOST_POINTS {
+    if points.len() <= MAX_POINTS {
         return points;
     }
-    let group = points.len().div_ceil(MOST_POINTS / 2);
+    let group = points.len().div_ceil(MAX_POINTS / 2);
     points
         .chunks(group)
         .flat_map(|chunk| {
@@ -392,7 +392,7 @@ mod tests {
         let mut values = vec![1.0; 100_000];
         values[77_777] = 9.0;
         let drawn = thinned(&values, 0);
-        assert!(drawn.len() <= MOST_POINTS && drawn.contains(&(77_777.0, 9.0)));
+        assert!(drawn.len() <= MAX_POINTS && drawn.contains(&(77_777.0, 9.0)));
     }
 
     #[test]

@@ -31,7 +31,7 @@ pub async fn incident(
         Some(request) => app.ledger.view(request).await?,
         None => None,
     };
-    let (before, since) = timeline::around(&app.ledger, &incident).await?;
+    let (before, since) = timeline::changes_around_incident(&app.ledger, &incident).await?;
     let has_release = before.iter().any(|moment| moment.is_release);
     let mut helped = Vec::new();
     for fix in app.ledger.helped_before(&incident).await? {

@@ -16,8 +16,8 @@ use std::time::Duration;
 /// How long a card waits for the metrics of its picture.
 const PATIENCE: Duration = Duration::from_secs(4);
 
-pub async fn keep(ledger: &Ledger, plot: Plot, guard: &Guard, now: Timestamp) -> Option<Picture> {
-    keep_as(PictureId::new(), ledger, plot, guard, now).await
+pub async fn store(ledger: &Ledger, plot: Plot, guard: &Guard, now: Timestamp) -> Option<Picture> {
+    store_as(PictureId::new(), ledger, plot, guard, now).await
 }
 
 /// Returns the picture of a request's card, if there is one. Petrel draws it before the first
@@ -33,7 +33,7 @@ pub async fn of_request(app: &App, request: &Request) -> Option<Picture> {
     let cluster = app.clusters.get(&request.plan.target.cluster).ok()?;
     match tokio::time::timeout(PATIENCE, actions::catalogue::drawing(&cluster, request)).await {
         Ok(Ok(Some(plot))) => {
-            keep_as(id, &app.ledger, plot, &Guard::request(request), Timestamp::now()).await
+            store_as(id, &app.ledger, plot, &Guard::request(request), Timestamp::now()).await
         }
         Ok(Ok(None)) => None,
         Ok(Err(error)) => {
@@ -67,7 +67,7 @@ pub async fn of_incident(app: &App, incident: &Incident, handling: &Handling) ->
     keep_drawn(id, &app.ledger, alt, &guard, Timestamp::now(), draw).await
 }
 
-async fn keep_as(
+async fn store_as(
     id: PictureId,
     ledger: &Ledger,
     plot: Plot,

@@ -10,7 +10,7 @@ use ledger::{RequestState, RequestView};
 
 /// Maximum number of possible approvers that a card names. If there are more, it names their
 /// groups.
-const MOST_NAMED: usize = 6;
+const MAX_NAMED: usize = 6;
 
 /// Returns the card of [`request`] with its picture, if there is one.
 pub async fn with_picture(app: &App, view: &RequestView, now: Timestamp) -> Card {
@@ -34,7 +34,7 @@ pub fn request(app: &App, view: &RequestView, now: Timestamp) -> Card {
     voters.retain(|name| view.votes.iter().all(|vote| vote.person.0 != *name));
     if !on_call.is_empty() {
         card.fields.insert(card.points(), ("On call now".into(), on_call.join(", ")));
-    } else if (1..=MOST_NAMED).contains(&voters.len()) {
+    } else if (1..=MAX_NAMED).contains(&voters.len()) {
         card.fields.insert(card.points(), ("Can approve".into(), voters.join(", ")));
     }
     card

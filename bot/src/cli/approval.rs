@@ -74,7 +74,7 @@ pub struct VerifyProofArgs {
 }
 
 /// Maximum number of failed calls in a row, one per second. Petrel may restart during the wait.
-const MOST_FAILURES: u32 = 120;
+const MAX_FAILURES: u32 = 120;
 
 impl GateArgs {
     /// Waits for the decision. If people approve, prints the proof and returns exit code 0,
@@ -90,7 +90,7 @@ impl GateArgs {
         while approval["state"] == "waiting" {
             match api.get(&format!("/approvals/{id}?wait=50")).await {
                 Ok(answer) if !answer.0.is_server_error() => (approval, failures) = (accepted(answer)?, 0),
-                answer if failures == MOST_FAILURES => bail!("Petrel has stopped responding: {answer:?}"),
+                answer if failures == MAX_FAILURES => bail!("Petrel has stopped responding: {answer:?}"),
                 _ => {
                     failures += 1;
                     tokio::time::sleep(Duration::from_secs(1)).await;

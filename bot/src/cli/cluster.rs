@@ -218,7 +218,7 @@ impl ConfigLocation {
             return Ok(());
         };
         let (namespace, secret) = (&self.namespace, self.secret());
-        account::keep(&cluster, namespace, &secret, &files.iter().cloned().collect()).await?;
+        account::add_to_secret(&cluster, namespace, &secret, &files.iter().cloned().collect()).await?;
         println!("registered {name} in the Secret {namespace}/{secret}; Petrel reads it within two minutes");
         Ok(())
     }

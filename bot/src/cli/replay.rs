@@ -20,7 +20,7 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 const PAGE: u32 = 200;
 /// How long an earlier fix counts towards the limits of rules.
 const FIX_HISTORY_PERIOD: SignedDuration = SignedDuration::from_hours(7 * 24);
-const MOST_REMEMBERED: usize = 20_000;
+const MAX_REMEMBERED: usize = 20_000;
 /// Exit code if a rule would have reacted differently.
 const DIFFERENT: u8 = 2;
 
@@ -188,7 +188,7 @@ async fn now(
                 return (None, format!("\"{}\" cannot continue: {stuck}", rule.title));
             }
             RuleVerdict::Ask { proposal, alone } => {
-                if attempts.len() < MOST_REMEMBERED {
+                if attempts.len() < MAX_REMEMBERED {
                     attempts.push(HealingAttempt {
                         rule: rule.title.clone(),
                         target: incident.group.clone(),

@@ -262,7 +262,7 @@ async fn query(app: &App, caller: &Caller, line: QueryLine) -> Result<Reply, Led
                 }
             }
             let picture = match answer.plot.take() {
-                Some(plot) => picture::keep(&app.ledger, *plot, &guard, caller.now).await,
+                Some(plot) => picture::store(&app.ledger, *plot, &guard, caller.now).await,
                 None => None,
             };
             let is_empty = answer.table.is_none() && answer.code.is_none() && answer.fields.is_empty();

@@ -6,7 +6,7 @@ mod report;
 use super::{
     grammar::{CLUSTER, NAMESPACE, OwnLine},
     reply::{Caller, CommandResult, Reply},
-    volumes::{MOST_OBJECTS, Volume, clusters, volumes},
+    volumes::{MAX_OBJECTS, Volume, clusters, volumes},
 };
 use crate::{
     access::{Guard, inventory::access},
@@ -49,12 +49,12 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let filter = InventoryFilter {
         clusters: clusters.clone(),
         kinds: KINDS.map(String::from).to_vec(),
-        limit: MOST_OBJECTS,
+        limit: MAX_OBJECTS,
         ..InventoryFilter::default()
     };
     let objects = app.objects_for(&caller.who, filter, caller.now).await?;
-    if objects.len() == MOST_OBJECTS as usize {
-        notes.insert(0, format!("Only {MOST_OBJECTS} objects are counted; name a cluster with `-c`"));
+    if objects.len() == MAX_OBJECTS as usize {
+        notes.insert(0, format!("Only {MAX_OBJECTS} objects are counted; name a cluster with `-c`"));
     }
     let users = app.ledger.claim_users(&clusters).await?;
     let mut needs: BTreeSet<Access> = objects.iter().map(access).collect();

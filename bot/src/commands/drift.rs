@@ -28,7 +28,7 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     found.retain(|drift| {
         one.is_none_or(|one| (&one.kind, &one.name) == (&drift.newest.kind, &drift.newest.name))
     });
-    Ok(Reply::public(match found.as_slice() {
+    let answer = match found.as_slice() {
         [] => Card {
             text: Some(
                 "Petrel compares objects that a request has changed, or whose configuration people accepted."
@@ -38,7 +38,8 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
         },
         [one] => card(app, one).await?,
         several => table(several),
-    }))
+    };
+    Ok(Reply::public(app.with_age(answer, &filter.clusters, caller.now).await?))
 }
 
 async fn readable(app: &App, caller: &Caller, filter: &DriftFilter) -> Result<Vec<Drift>, Stop> {

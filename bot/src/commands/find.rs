@@ -132,14 +132,15 @@ pub async fn owner(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult 
     fields.extend(last.first().map(|version| ("Last change".to_string(), change(version))));
     let text =
         fields.is_empty().then(|| "No label or annotation names an owner, such as `team`.".to_string());
-    Ok(Reply::public(Card {
+    let card = Card {
         text,
         fields,
         link: link(&object),
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
         guard: access.into(),
         ..Card::titled(Tone::Neutral, format!("Owner of {} {}", target.kind, target.name))
-    }))
+    };
+    Ok(Reply::public(app.with_age(card, std::slice::from_ref(&target.cluster), caller.now).await?))
 }
 
 /// Finds an object that the caller may see.

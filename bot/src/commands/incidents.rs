@@ -10,13 +10,14 @@ use crate::cards::{self, Card, Table, Tone, draw};
 use heal::incident::{Brake, Handling, Incident};
 use heal::react::people::Intervention;
 use jiff::SignedDuration;
-use ledger::{IncidentId, RequestId};
+use ledger::{IncidentFilter, IncidentId, RequestId};
 
 const MAX_INCIDENTS: u32 = 50;
 
 pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let open_only = !line.matches.get_flag("all");
-    let found = app.incidents_for(&caller.who, open_only, MAX_INCIDENTS, caller.now).await?;
+    let filter = IncidentFilter { open: open_only, limit: MAX_INCIDENTS, ..IncidentFilter::default() };
+    let found = app.incidents_for(&caller.who, filter, caller.now).await?;
     let mut guards: Vec<Guard> =
         found.iter().map(|(incident, _)| guard::incident(&incident.group).into()).collect();
     let mut blocked = Vec::new();

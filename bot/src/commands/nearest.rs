@@ -3,14 +3,15 @@
 
 use super::completion::{self, option};
 use super::grammar::{
-    self, BREAK_GLASS, CLUSTER, CompletionNames, ParseContext, ParsedCommand, join, nearest, parse,
-    send_instead, with_option,
+    self, BREAK_GLASS, CLUSTER, CompletionNames, ParseContext, ParsedCommand, join, parse, send_instead,
+    with_option,
 };
 use super::names::kinds;
 use crate::app::App;
 use crate::cards::Card;
 use actions::cluster::{self, by_word};
 use actions::policy::Who;
+use actions::similar::nearest;
 use jiff::Timestamp;
 use ledger::{InventoryFilter, KnownObject, Target};
 
@@ -123,9 +124,11 @@ fn with_lines(card: &Card, mut lines: Vec<String>) -> Option<Card> {
     let is_one = lines.len() == 1;
     let text = Some(card.text.as_ref().map_or(hint.clone(), |text| format!("{text}\n{hint}")));
     let button = |(number, line): (u32, String)| {
+        let cluster = line.split(' ').skip_while(|word| *word != "-c").nth(1);
+        let place = cluster.map(|cluster| format!(" to {cluster}")).unwrap_or_default();
         let mut button = send_instead(line, false);
         if !is_one {
-            button.label = format!("Send {number}");
+            button.label = format!("Send {number}{place}");
         }
         // Slack requires a unique id for each button.
         if number > 1 {
@@ -195,7 +198,7 @@ mod tests {
         assert_eq!(one.text.as_deref(), Some("Did you mean `describe deploy/checkout -c eu`?"));
         assert_eq!(labels(&one), ["Send"]);
         assert!(two.text.as_deref().unwrap().ends_with("\n2. `describe deploy/checkout -c us`"));
-        assert_eq!(labels(&two), ["Send 1", "Send 2"]);
+        assert_eq!(labels(&two), ["Send 1 to eu", "Send 2 to us"]);
         assert_eq!(two.buttons[1].line.as_deref(), Some("describe deploy/checkout -c us"));
     }
 

@@ -150,7 +150,7 @@ pub async fn tell(
 ) -> Result<(), LedgerError> {
     for actor in &actors_of(app, person).await? {
         if let Some(place) = place(actor) {
-            app.ledger.say(&format!("{key}:{actor}"), &place, Some(actor), card).await?;
+            app.ledger.post(&format!("{key}:{actor}"), &place, Some(actor), card).await?;
         }
     }
     Ok(())

@@ -22,11 +22,12 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     };
     let links = moments.iter().map(|moment| moment.link.clone().unwrap_or_default());
     let own = Guard::from(Access::describe(&target));
-    Ok(Reply::public(Card {
+    let card = Card {
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
         text: moments.is_empty().then(|| "Petrel recorded nothing in this period.".into()),
         guard: Guard::all(moments.iter().map(|moment| moment.guard.clone()).chain([own])),
         table: Table::new(&["when", "what", "by"], moments.iter().map(row), links),
         ..Card::titled(Tone::Neutral, format!("Timeline of {} {}", target.kind, target.name))
-    }))
+    };
+    Ok(Reply::public(app.with_age(card, std::slice::from_ref(&target.cluster), now).await?))
 }

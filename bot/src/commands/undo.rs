@@ -1,6 +1,6 @@
 //! Explains how to reverse a request that has ended. `undo` works only while a request runs.
 
-use super::grammar::send_instead;
+use super::grammar::{join, send_instead};
 use crate::cards::{Card, Tone};
 use actions::objects::WORKLOADS;
 use ledger::{MaskedPlan, Request, RequestState, Target, UndoWhen};
@@ -50,6 +50,7 @@ fn inverse(plan: &MaskedPlan, object: &str) -> Option<String> {
             let containers = lists.into_iter().filter_map(|list| list.as_array()).flatten();
             let images: Vec<String> = containers
                 .filter_map(|one| Some(format!("{}={}", one["name"].as_str()?, one["image"].as_str()?)))
+                .map(|image| join(&[image]))
                 .collect();
             (!images.is_empty()).then(|| format!("set-image {object} {}", images.join(" ")))?
         }
@@ -70,6 +71,7 @@ mod tests {
     #[test]
     fn the_advice_offers_the_inverse_command_as_a_button() {
         let images = json!({"template": {"spec": {"containers": [{"name": "app", "image": "web:1"}]}}});
+        let hostile = json!({"template": {"spec": {"containers": [{"name": "app", "image": "a --for 5m"}]}}});
         let mut request = testing::request("web", testing::allow());
         request.state = RequestState::Unknown;
         assert!(advice(&request).text.unwrap().contains("It did not succeed"));
@@ -77,6 +79,7 @@ mod tests {
         for (action, before, command) in [
             ("scale", json!({"replicas": 3}), "`scale deployment/web 3 -n shop -c "),
             ("set-image", images, "`set-image deployment/web app=web:1 -n shop -c "),
+            ("set-image", hostile, r#""app=a --for 5m" -n shop"#),
             ("pause", json!({"paused": null}), "`resume deployment/web -n shop -c "),
             ("set-resources", json!({}), "`versions deployment/web -n shop -c "),
         ] {

@@ -20,6 +20,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
         (Some(new), None) => compare(app, &target, new - 1, new).await?,
         (None, _) => list(app, caller, &target).await?,
     };
+    let card = app.with_age(card, std::slice::from_ref(&target.cluster), caller.now).await?;
     let cluster = Some(draw::badge(&target.cluster, &app.labels(&target.cluster)));
     Ok(Reply::public(Card { cluster, guard: Access::describe(&target).into(), ..card }))
 }

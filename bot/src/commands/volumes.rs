@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const MAX_ROWS: usize = 50;
 /// Maximum number of objects to read from the inventory.
-pub(super) const MOST_OBJECTS: u32 = 100_000;
+pub(super) const MAX_OBJECTS: u32 = 100_000;
 
 /// The disk of a PersistentVolumeClaim, or a released disk whose claim was deleted.
 #[derive(Clone, Debug, PartialEq)]
@@ -51,7 +51,7 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let filter = InventoryFilter {
         clusters: clusters.clone(),
         kinds: ["PersistentVolume", "PersistentVolumeClaim"].map(String::from).to_vec(),
-        limit: MOST_OBJECTS,
+        limit: MAX_OBJECTS,
         ..InventoryFilter::default()
     };
     let (objects, users) = match clusters.is_empty() {

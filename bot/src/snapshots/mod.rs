@@ -17,7 +17,7 @@ const RELEASES_FRESH: Duration = Duration::from_secs(20);
 const SCHEMAS_FRESH: Duration = Duration::from_secs(60);
 /// Maximum number of API versions in a file whose schemas Petrel reads. Each can need 50 MB of
 /// memory.
-const MOST_SCHEMAS: usize = 12;
+const MAX_SCHEMAS: usize = 12;
 /// Maximum age of capacity forecasts, which take seconds to read and change slowly.
 const CAPACITY_FRESH: Duration = Duration::from_secs(600);
 
@@ -91,7 +91,7 @@ impl Snapshots {
         let asked = cluster.clone();
         let read = async move { asked.api_versions().await.ok().map(Arc::new) };
         let served = self.api_versions.get(key(cluster), SCHEMAS_FRESH, patience, read).await??;
-        let schemas = api_versions(file).into_iter().take(MOST_SCHEMAS).map(async |version| {
+        let schemas = api_versions(file).into_iter().take(MAX_SCHEMAS).map(async |version| {
             if !served.contains(&version) {
                 return Some((version, None));
             }

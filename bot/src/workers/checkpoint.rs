@@ -140,7 +140,7 @@ pub fn read_one(file: &Path) -> Result<Checkpoint> {
 
 /// Writes a checkpoint at once and then every `audit.every`, in one replica at a time, until `stop`
 /// is cancelled. Counts failed attempts in `failures`.
-pub async fn keep(ledger: Ledger, audit: Audit, worker: String, failures: Counter, stop: CancellationToken) {
+pub async fn work(ledger: Ledger, audit: Audit, worker: String, failures: Counter, stop: CancellationToken) {
     let write = |_| write_regularly(&ledger, &audit, &failures, &stop);
     ledger.alone("checkpoint", &worker, stop.cancelled(), write).await;
 }
@@ -209,7 +209,7 @@ mod tests {
             ledger.seal().await.unwrap();
             let worker = format!("replica {position}");
             let stop = CancellationToken::new();
-            let writer = tokio::spawn(keep(ledger.clone(), audit.clone(), worker, Counter::default(), stop));
+            let writer = tokio::spawn(work(ledger.clone(), audit.clone(), worker, Counter::default(), stop));
             let written = async {
                 while !read(folder.path()).unwrap().iter().any(|checkpoint| checkpoint.seq == position) {
                     tokio::time::sleep(Duration::from_millis(10)).await;
@@ -242,7 +242,7 @@ mod tests {
         assert!(test_write(&audit.checkpoint_dir).is_err());
 
         let (failures, stop): (Counter, _) = (Counter::default(), CancellationToken::new());
-        let writer = tokio::spawn(keep(ledger, audit, "replica".into(), failures.clone(), stop));
+        let writer = tokio::spawn(work(ledger, audit, "replica".into(), failures.clone(), stop));
         let counted = async {
             while failures.get() == 0 {
                 tokio::time::sleep(Duration::from_millis(10)).await;

@@ -38,7 +38,7 @@ const FIRST_ANSWER: Duration = Duration::from_millis(2_500);
 const SILENCE: SignedDuration = SignedDuration::from_hours(1);
 
 /// Maximum number of possible approvers that a refusal names.
-const MOST_NAMES: usize = 10;
+const MAX_NAMES: usize = 10;
 
 const ATTEMPTS: i64 = 10;
 
@@ -138,13 +138,13 @@ async fn give_up(app: &App, inbound: &Inbound) -> Result<(), LedgerError> {
         ..Card::titled(Tone::Bad, "Your last command could not be handled")
     };
     let key = format!("{}:given-up", key(inbound));
-    app.ledger.say(&key, &inbound.place, Some(&inbound.actor), &draw::json(&card)).await?;
+    app.ledger.post(&key, &inbound.place, Some(&inbound.actor), &draw::json(&card)).await?;
     app.ledger.give_up_event(inbound, &why, Timestamp::now()).await
 }
 
 async fn through_outbox(app: &App, inbound: &Inbound) -> Result<(), LedgerError> {
     if let Handled::Private(card) = attempt(app, inbound).await? {
-        app.ledger.say(&key(inbound), &inbound.place, Some(&inbound.actor), &draw::json(&card)).await?;
+        app.ledger.post(&key(inbound), &inbound.place, Some(&inbound.actor), &draw::json(&card)).await?;
     }
     Ok(())
 }
@@ -161,7 +161,7 @@ async fn attempt(app: &App, inbound: &Inbound) -> Result<Handled, LedgerError> {
         Err(_) => {
             let card = Card::titled(Tone::Working, "Still looking; the answer follows.");
             let key = key(inbound) + ledger::Delivery::PROGRESS;
-            app.ledger.say(&key, &inbound.place, Some(&inbound.actor), &draw::json(&card)).await?;
+            app.ledger.post(&key, &inbound.place, Some(&inbound.actor), &draw::json(&card)).await?;
             reply.await?
         }
     };
@@ -183,13 +183,13 @@ async fn attempt(app: &App, inbound: &Inbound) -> Result<Handled, LedgerError> {
             Handled::Private(access::only_for_you(*card))
         }
         Reply::Public(card) | Reply::PublicError(card) => {
-            app.ledger.say(&key(inbound), &inbound.place, None, &draw::json(&card)).await?;
+            app.ledger.post(&key(inbound), &inbound.place, None, &draw::json(&card)).await?;
             Handled::Shown
         }
         Reply::Request(request) if is_refused(&request) => {
             if let Some(view) = app.ledger.view(request.id).await? {
                 let card = draw::json(&cards::request::request(app, &view, inbound.at));
-                app.ledger.say(&key(inbound), &inbound.place, Some(&inbound.actor), &card).await?;
+                app.ledger.post(&key(inbound), &inbound.place, Some(&inbound.actor), &card).await?;
             }
             Handled::Shown
         }
@@ -235,8 +235,8 @@ async fn refused(app: &App, inbound: &Inbound, refusal: &Refusal) -> Result<Card
         let voters = policy.voters(&quorum.groups).into_iter();
         let others = voters.filter(|(person, _)| *person != view.request.ask.person);
         let names: Vec<String> = others.map(|(person, _)| person.0).collect();
-        let more = if names.len() > MOST_NAMES { " and others" } else { "" };
-        let names = names[..names.len().min(MOST_NAMES)].join(", ");
+        let more = if names.len() > MAX_NAMES { " and others" } else { "" };
+        let names = names[..names.len().min(MAX_NAMES)].join(", ");
         card.fields.push(("Who may approve".into(), names + more));
     }
     Ok(card)

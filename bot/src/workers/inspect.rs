@@ -111,7 +111,7 @@ async fn run_and_tell(
     }
     for place in app.config.hearing(Notice::Inspections, name) {
         let key = format!("{NEWS}inspection:{name}:{now}:{place}");
-        app.ledger.say(&key, place, None, &draw::json(&card)).await?;
+        app.ledger.post(&key, place, None, &draw::json(&card)).await?;
     }
     Ok(())
 }

@@ -23,7 +23,7 @@ impl LastDrawn {
         delivery.message.as_deref().filter(|_| known == Some((delivery.token - 1, digest(card))))
     }
 
-    pub fn keep(&self, delivery: &Delivery, card: &Card) {
+    pub fn remember(&self, delivery: &Delivery, card: &Card) {
         let mut known = self.lock();
         if known.len() >= Self::MAX_CARDS {
             known.clear();
@@ -65,7 +65,7 @@ mod tests {
             token,
         };
         let (last, open) = (LastDrawn::default(), Card::titled(Tone::Bad, "Sick"));
-        last.keep(&delivery(1, None), &open);
+        last.remember(&delivery(1, None), &open);
         assert_eq!(last.message(&delivery(2, Some("m")), &open), Some("m"));
         assert_eq!(last.message(&delivery(2, None), &open), None, "somebody deleted the message");
         assert_eq!(last.message(&delivery(3, Some("m")), &open), None, "another replica may have edited it");

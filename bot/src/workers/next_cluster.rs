@@ -61,7 +61,7 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
             guard,
             ..Card::titled(Tone::Bad, title)
         };
-        app.ledger.say(&format!("then:{}", request.id), &place, None, &draw::json(&card)).await?;
+        app.ledger.post(&format!("then:{}", request.id), &place, None, &draw::json(&card)).await?;
     }
     Ok(())
 }

@@ -75,7 +75,7 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
                 // Post only a short line if the room already has the request's card, which has the
                 // buttons.
                 if shown.contains(&(place.clone(), None)) {
-                    app.ledger.say(&format!("{key}:{place}"), place, None, &card).await?;
+                    app.ledger.post(&format!("{key}:{place}"), place, None, &card).await?;
                 } else {
                     app.ledger.show(request.id, place).await?;
                 }
@@ -108,7 +108,7 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
             let (key, card) = (format!("unknown:{}:{}", due.request, due.revision), draw::json(&alarm));
             places.extend(&request.ask.place);
             for place in places {
-                app.ledger.say(&format!("{key}:{place}"), place, None, &card).await?;
+                app.ledger.post(&format!("{key}:{place}"), place, None, &card).await?;
             }
             tell_requester(app, request, &key, alarm).await?;
         }
@@ -132,7 +132,7 @@ async fn is_edit(app: &App, request: &Request) -> Result<bool, LedgerError> {
 async fn is_awaited(app: &App, view: &RequestView) -> Result<bool, LedgerError> {
     let request = &view.request;
     // Requests of healing rules need no message, because the incident gets one.
-    if request.ask.actor.kind() == "alert" {
+    if request.ask.actor.is_alert() {
         return Ok(false);
     }
     // A drill that has caused its fault gets a report.
@@ -144,8 +144,7 @@ async fn is_awaited(app: &App, view: &RequestView) -> Result<bool, LedgerError> 
     if request.state != RequestState::Cancelled || has_started {
         return Ok(true);
     }
-    // Post nothing if requesters cancelled their own requests. Schedules do this with old
-    // proposals.
+    // Post nothing if the requester cancelled the request, as a schedule does with an old proposal.
     let Some(by) = &request.cancel else { return Ok(true) };
     Ok(app.gate.who(by).await?.is_none_or(|who| who.person != request.ask.person))
 }
@@ -155,7 +154,7 @@ async fn is_awaited(app: &App, view: &RequestView) -> Result<bool, LedgerError> 
 pub async fn tell_rooms(app: &App, about: Uuid, key: &str, line: &Value) -> Result<(), LedgerError> {
     let shown = app.ledger.shown_in(about).await?;
     for (place, _) in shown.iter().filter(|(_, only_for)| only_for.is_none()) {
-        app.ledger.say(&format!("{NEWS}{key}:{place}"), place, None, line).await?;
+        app.ledger.post(&format!("{NEWS}{key}:{place}"), place, None, line).await?;
     }
     Ok(())
 }
@@ -172,7 +171,7 @@ async fn tell_approvers(app: &App, view: &RequestView, key: &str, card: &Card) -
             wanted_votes(view, now).is_none_or(|quorum| policy.may_vote(&who, requester, quorum).is_ok());
         if may_vote && let Some(card) = app.card_for(&who, card.clone(), now) {
             let key = format!("{NEWS}{key}:{place}");
-            app.ledger.say(&key, &place, Some(&actor), &draw::json(&card)).await?;
+            app.ledger.post(&key, &place, Some(&actor), &draw::json(&card)).await?;
         }
     }
     Ok(())

@@ -5,7 +5,7 @@ use crate::app::App;
 use crate::cards::request;
 use crate::commands::answer::answer_line;
 use crate::commands::reply::Reply;
-use crate::interfaces::operations::object::{API, ENDED, FINALIZER, KIND, Operation};
+use crate::interfaces::operations::object::{API, ENDED, FINALIZER, KIND, Operation, has_ended};
 use actions::cluster::{Cluster, ClusterError};
 use anyhow::{Result, bail};
 use jiff::Timestamp;
@@ -71,6 +71,8 @@ async fn handle(app: &App, cluster: &Cluster, object: &Value) -> Result<()> {
     };
     let is_deleted = text("deletionTimestamp").is_some();
     let status = match Operation::read(object, cluster.name(), app.ledger.keys()) {
+        // A refusal may have stored no request. Never try it again in its creator's name.
+        _ if has_ended(object) => object["status"].clone(),
         Ok(operation) => follow(app, &operation, is_deleted).await?,
         Err(why) => ended("Invalid", &why),
     };
@@ -79,7 +81,7 @@ async fn handle(app: &App, cluster: &Cluster, object: &Value) -> Result<()> {
         let body = json!({ "status": status });
         seen = cluster.patch_subresource(&reference, "status", PatchKind::Merge, &body).await?;
     }
-    if status["conditions"][0]["status"] != "Unknown" {
+    if has_ended(&seen) {
         let metadata = &seen["metadata"];
         let others =
             metadata["finalizers"].as_array().into_iter().flatten().filter(|name| **name != FINALIZER);

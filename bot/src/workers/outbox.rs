@@ -171,7 +171,7 @@ async fn deliver(
             };
             match sent {
                 Ok(Ok(message)) => {
-                    last_drawn.keep(delivery, &card);
+                    last_drawn.remember(delivery, &card);
                     Ok((message, card.once))
                 }
                 Ok(Err(undelivered)) => Err(undelivered),
@@ -259,7 +259,7 @@ async fn tell_requester(app: &App, delivery: &Delivery) -> Result<(), LedgerErro
         view.map(|view| view.request.ask).filter(|ask| ask.place.as_ref() == Some(&delivery.place))
     {
         let place = Place::direct(&ask.actor);
-        app.ledger.say(&format!("{key}:requester"), &place, Some(&ask.actor), card).await?;
+        app.ledger.post(&format!("{key}:requester"), &place, Some(&ask.actor), card).await?;
     }
     Ok(())
 }
@@ -304,7 +304,7 @@ async fn personal(app: &App, actor: &Actor, card: Card) -> Result<Card, String> 
     let who = app.gate.who(actor).await.map_err(|error| error.to_string())?;
     let shown = who.and_then(|who| app.card_for(&who, card.clone(), Timestamp::now()));
     Ok(shown.unwrap_or_else(|| Card {
-        text: Some("You may no longer read this.".into()),
+        text: Some("You no longer have permission to read this.".into()),
         ..Card::titled(Tone::Neutral, card.title)
     }))
 }

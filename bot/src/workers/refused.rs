@@ -39,7 +39,7 @@ pub async fn tell(app: &App, what: &str, why: &str) -> Result<(), LedgerError> {
     let errors = hex::encode(&Sha256::digest(why)[..8]);
     for room in app.config.rooms.iter().filter(|room| room.notices.contains(&Notice::Unknown)) {
         let key = format!("{NEWS}refused:{errors}:{}", room.place);
-        app.ledger.say(&key, &room.place, None, &draw::json(&card)).await?;
+        app.ledger.post(&key, &room.place, None, &draw::json(&card)).await?;
     }
     Ok(())
 }

@@ -185,7 +185,7 @@ async fn not_run(app: &App, scheduled: &Scheduled, why: &str, now: Timestamp) ->
         ..Card::titled(Tone::Bad, format!("The schedule {name} could not run"))
     };
     let key = format!("schedule/{name}/not-run/{}", now.strftime("%F"));
-    app.ledger.say(&key, place, None, &draw::json(&card)).await.map(drop)
+    app.ledger.post(&key, place, None, &draw::json(&card)).await.map(drop)
 }
 
 /// Runs a command that changes nothing, and posts its answer once for each key.
@@ -193,7 +193,7 @@ async fn answer(app: &App, scheduled: &Scheduled, key: &str, now: Timestamp) -> 
     let Scheduled { actor, place, line, .. } = scheduled;
     let why = match answer_line(app, RequestId::new(), actor, None, key, line, now).await? {
         Reply::Public(card) | Reply::PublicError(card) => {
-            return app.ledger.say(key, place, None, &draw::json(&card)).await.map(drop);
+            return app.ledger.post(key, place, None, &draw::json(&card)).await.map(drop);
         }
         Reply::Private(card) | Reply::PrivateError(card) => card.title,
         Reply::Refused(refusal) => refusal.to_string(),

@@ -213,7 +213,7 @@ async fn report(
             format!("{}: {result}", request.plan.summary),
         )
     };
-    app.ledger.say(&format!("watch/{}/report", request.id), place, None, &draw::json(&card)).await?;
+    app.ledger.post(&format!("watch/{}/report", request.id), place, None, &draw::json(&card)).await?;
     Ok(())
 }
 
@@ -339,7 +339,7 @@ async fn put_back(app: &App, request: &Request, why: &str, now: Timestamp) -> Re
                 ..Card::titled(Tone::Urgent, format!("{}: {why}", request.plan.summary))
             };
             if let Some(place) = place {
-                app.ledger.say(&key, place, None, &draw::json(&card)).await?;
+                app.ledger.post(&key, place, None, &draw::json(&card)).await?;
             }
         }
         RollbackRequest::NoPlan => return Ok(false),

@@ -119,7 +119,7 @@ async fn an_open_page_of_a_room_ends_when_its_reader_leaves_the_groups_of_the_ro
     let mut live = ann.events("room=war-room").await;
     let say = async |text: &str| {
         let card = draw::json(&Card::titled(Tone::Neutral, text));
-        app.ledger.say(text, &Place("console:war-room".into()), None, &card).await.unwrap();
+        app.ledger.post(text, &Place("console:war-room".into()), None, &card).await.unwrap();
     };
     say("first").await;
     live.until("a card", |html| html.contains("first")).await;

@@ -11,7 +11,7 @@ use ndarray::{Array1, s};
 use std::time::Duration;
 
 /// A forecast with a larger error in its backtest may not control an autoscaler's minimum.
-pub const MOST_MAPE: f64 = 0.15;
+pub const MAX_MAPE: f64 = 0.15;
 /// A forecast may not control an autoscaler's minimum if its 95 % interval contained less than this
 /// share of the actual values.
 pub const LEAST_COVERAGE: f64 = 0.85;
@@ -24,7 +24,7 @@ const FORGIVEN_MINUTES: f64 = 1.0;
 /// Savings of less than this share of the cost are ignored.
 const GAIN: f64 = 0.02;
 /// The largest cost increase that is acceptable for shorter shortages, as a share of the cost.
-const MOST_EXTRA: f64 = 0.10;
+const MAX_EXTRA: f64 = 0.10;
 /// Number of load scenarios to simulate.
 const FUTURES: u32 = 10;
 
@@ -103,7 +103,7 @@ pub struct BacktestAccuracy {
 pub enum ReasonToKeep {
     #[error("no forecast: {0}")]
     Refused(Refusal),
-    #[error("the forecast was off by {:.0} % (MAPE) in the backtest; the limit for scaling ahead of time is {:.0} %", mape * 100.0, MOST_MAPE * 100.0)]
+    #[error("the forecast was off by {:.0} % (MAPE) in the backtest; the limit for scaling ahead of time is {:.0} %", mape * 100.0, MAX_MAPE * 100.0)]
     Inaccurate {
         /// The mean absolute percentage error, or the weighted error if the load was ever zero.
         mape: f64,
@@ -133,7 +133,7 @@ pub enum NoProposal {
 /// Returns an error if a forecast is not accurate enough to control an autoscaler's minimum.
 pub fn eligible(record: &BacktestAccuracy) -> Result<(), ReasonToKeep> {
     let mape = record.mape.or(record.wape).unwrap_or(f64::INFINITY);
-    if mape.is_nan() || mape > MOST_MAPE {
+    if mape.is_nan() || mape > MAX_MAPE {
         return Err(ReasonToKeep::Inaccurate { mape });
     }
     if record.coverage.is_nan() || record.coverage < LEAST_COVERAGE {
@@ -307,7 +307,7 @@ fn gains(proposed: &ReplayOutcome, current: &ReplayOutcome) -> bool {
     let no_worse = proposed.under_minutes <= current.under_minutes.max(forgiven);
     let cheaper = proposed.requested < current.requested * (1.0 - GAIN);
     let safer = proposed.under_minutes < current.under_minutes - forgiven;
-    let affordable = proposed.requested <= current.requested * (1.0 + MOST_EXTRA);
+    let affordable = proposed.requested <= current.requested * (1.0 + MAX_EXTRA);
     (no_worse && cheaper) || (safer && affordable)
 }
 

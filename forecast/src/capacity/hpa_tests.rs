@@ -56,7 +56,7 @@ fn an_unpredictable_load_is_left_to_a_reactive_autoscaler_with_the_reason() {
     let current = Autoscaler::new(4, 60, 50);
     let told = ask(&series, Some(current.clone()));
     assert!(
-        matches!(told.keep, Some(ReasonToKeep::Inaccurate { mape }) if mape > MOST_MAPE),
+        matches!(told.keep, Some(ReasonToKeep::Inaccurate { mape }) if mape > MAX_MAPE),
         "{:?}",
         told.keep
     );

@@ -15,5 +15,5 @@ pub mod replay;
 pub mod rightsize;
 pub mod watch;
 
-pub use pod::{MOST_REPLICAS, Replica};
+pub use pod::{MAX_REPLICAS, Replica};
 pub use relation::{NoRelation, Relation};

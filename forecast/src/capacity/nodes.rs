@@ -25,7 +25,7 @@ pub struct PodGroup {
     pub count: u32,
 }
 
-pub const MOST_PODS: u32 = 200_000;
+pub const MAX_PODS: u32 = 200_000;
 
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Packing {
@@ -44,7 +44,7 @@ pub fn pack(shape: &NodeCapacity, groups: &[PodGroup]) -> Packing {
     let mut ordered: Vec<(f64, PodGroup)> = groups.iter().map(|group| (share(&group.size), *group)).collect();
     ordered.sort_by(|a, b| b.0.total_cmp(&a.0));
     let mut packing = Packing::default();
-    let mut left = MOST_PODS;
+    let mut left = MAX_PODS;
     for (share, group) in ordered {
         let count = group.count.min(left);
         left -= count;
@@ -189,7 +189,7 @@ impl Growth {
 pub fn grown(groups: &[PodGroup], factor: f64) -> Vec<PodGroup> {
     let factor = if factor.is_finite() { factor.clamp(1.0, 1e6) } else { 1.0 };
     let more =
-        |count: u32| (f64::from(count) * factor * (1.0 - 1e-12)).ceil().min(f64::from(MOST_PODS)) as u32;
+        |count: u32| (f64::from(count) * factor * (1.0 - 1e-12)).ceil().min(f64::from(MAX_PODS)) as u32;
     groups.iter().map(|group| PodGroup { count: more(group.count), ..*group }).collect()
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub const MOST_REPLICAS: u32 = 1_000_000;
+pub const MAX_REPLICAS: u32 = 1_000_000;
 
 /// One replica of a workload. The load has the unit of the resource (cores or bytes).
 /// A [`Relation`] converts loads in other units.
@@ -28,7 +28,7 @@ impl Replica {
     }
 
     /// Returns the smallest number of replicas that serve `load` at this utilisation.
-    /// Returns [`MOST_REPLICAS`] if no number is enough.
+    /// Returns [`MAX_REPLICAS`] if no number is enough.
     pub fn needed(&self, load: f64, utilisation: f64) -> u32 {
         if load.is_nan() || load <= 0.0 {
             return 0;
@@ -36,7 +36,7 @@ impl Replica {
         // Tolerate rounding errors, which could otherwise add a pod.
         let exact = load / self.carries(utilisation);
         let count = (exact * (1.0 - 1e-12)).ceil();
-        if count.is_nan() || count >= f64::from(MOST_REPLICAS) { MOST_REPLICAS } else { count as u32 }
+        if count.is_nan() || count >= f64::from(MAX_REPLICAS) { MAX_REPLICAS } else { count as u32 }
     }
 }
 
@@ -53,7 +53,7 @@ mod tests {
     fn idle_use_reduces_the_load_that_a_pod_serves() {
         assert_eq!(pod(0.5, 0.0).needed(3.5, 0.7), 10);
         assert_eq!(pod(0.5, 0.1).needed(2.5, 0.7), 10);
-        assert_eq!(pod(0.5, 0.5).needed(0.1, 0.7), MOST_REPLICAS, "the idle usage needs the whole request");
+        assert_eq!(pod(0.5, 0.5).needed(0.1, 0.7), MAX_REPLICAS, "the idle usage needs the whole request");
         assert_eq!(pod(0.1, 0.0).needed(0.7, 1.0), 7);
     }
 
@@ -64,13 +64,13 @@ mod tests {
         ) {
             let pod = pod(request, idle * request);
             let needed = pod.needed(load, target);
-            prop_assert!(needed == MOST_REPLICAS || f64::from(needed) * pod.carries(target) >= load * (1.0 - 1e-9));
+            prop_assert!(needed == MAX_REPLICAS || f64::from(needed) * pod.carries(target) >= load * (1.0 - 1e-9));
             prop_assert!(pod.needed(load + more, target) >= needed);
         }
 
         #[test]
         fn any_numbers_give_a_count(request: f64, idle: f64, load: f64, target: f64) {
-            prop_assert!(pod(request, idle).needed(load, target) <= MOST_REPLICAS);
+            prop_assert!(pod(request, idle).needed(load, target) <= MAX_REPLICAS);
         }
     }
 }

@@ -63,7 +63,7 @@ pub enum Outside {
 
 /// The relative error of a single moment is limited to this,
 /// so that a moment with little load does not dominate the mean.
-const MOST_ERROR: f64 = 10.0;
+const MAX_ERROR: f64 = 10.0;
 
 /// Returns the forecast value `offset` seconds after the first one. Interpolates between values.
 /// Returns NaN after the end of the forecast.
@@ -96,7 +96,7 @@ pub fn compare<'a>(
             short += u32::from(came > held);
             if *came != 0.0 {
                 loaded += 1;
-                missed += ((foreseen / unit - came / unit) / (came / unit)).abs().min(MOST_ERROR);
+                missed += ((foreseen / unit - came / unit) / (came / unit)).abs().min(MAX_ERROR);
             } else if *foreseen != 0.0 {
                 // The forecast expected some load, but there was none.
                 // This counts as an error of 100 %.

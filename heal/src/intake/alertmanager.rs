@@ -3,7 +3,7 @@
 
 use super::{
     batch::{Batch, IntakeContext, ReadError, RefusalKind, RefusedEvent},
-    fields::{LONGEST_NAME, LONGEST_VALUE, MOST_ALERTS, bounded, cut, evidence, link, trace},
+    fields::{LONGEST_NAME, LONGEST_VALUE, MAX_ALERTS, bounded, cut, evidence, link, trace},
     labels::subject,
 };
 use crate::event::{Event, Evidence, Fingerprint, Origin, Severity, State};
@@ -61,9 +61,9 @@ pub fn read(body: &[u8], context: IntakeContext<'_>) -> Result<Batch, ReadError>
         );
         return Err(ReadError::Shape { what, why });
     }
-    if message.alerts.len() > MOST_ALERTS {
+    if message.alerts.len() > MAX_ALERTS {
         let why = format!(
-            "{} alerts in one message, but the limit is {MOST_ALERTS}; set `max_alerts` in `webhook_configs`",
+            "{} alerts in one message, but the limit is {MAX_ALERTS}; set `max_alerts` in `webhook_configs`",
             message.alerts.len()
         );
         return Err(ReadError::Shape { what, why });

@@ -3,9 +3,9 @@
 use crate::event::Evidence;
 use std::collections::BTreeMap;
 
-pub const MOST_ALERTS: usize = 10_000;
+pub const MAX_ALERTS: usize = 10_000;
 /// Maximum number of labels per event. The same limit applies to annotations.
-pub const MOST_LABELS: usize = 128;
+pub const MAX_LABELS: usize = 128;
 /// Maximum length of the value of a label or annotation, in bytes. Longer values are truncated.
 pub const LONGEST_VALUE: usize = 4096;
 /// Maximum length of the name of an event, label or object, in bytes.
@@ -24,7 +24,7 @@ pub(super) fn cut(text: &str, longest: usize) -> String {
 pub(super) fn bounded(labels: impl IntoIterator<Item = (String, String)>) -> BTreeMap<String, String> {
     let labels: BTreeMap<String, String> = labels.into_iter().collect();
     let labels = labels.into_iter().filter(|(name, _)| !name.is_empty() && name.len() <= LONGEST_NAME);
-    labels.take(MOST_LABELS).map(|(name, value)| (name, cut(&value, LONGEST_VALUE))).collect()
+    labels.take(MAX_LABELS).map(|(name, value)| (name, cut(&value, LONGEST_VALUE))).collect()
 }
 
 /// Returns the trace id from a W3C `traceparent` or from 32 hexadecimal digits.

@@ -2,8 +2,8 @@
 //!
 //! [`alertmanager`] reads the webhooks of Alertmanager and Grafana, [`cloud_event`] reads
 //! CloudEvents 1.0, and [`read`] reads any of these formats from a file. These are pure functions
-//! that convert bytes to a [`Batch`]. Then [`keep`] stores the events. [`patrol`] reads the reports
-//! of log patrol and remembers log messages. [`otlp`] reads data from OpenTelemetry.
+//! that convert bytes to a [`Batch`]. Then [`store_events()`] stores them. [`patrol`] reads the
+//! reports of log patrol and remembers log messages. [`otlp`] reads data from OpenTelemetry.
 //!
 //! [`watch`] reports problems in all clusters with `watch = true`.
 
@@ -12,21 +12,21 @@ mod batch;
 pub mod cloud_event;
 mod counter;
 mod fields;
-mod keep;
 pub mod kubernetes;
 mod labels;
 pub mod messages;
 pub mod otlp;
 pub mod patrol;
 mod scope;
+mod store_events;
 pub mod unwatched;
 pub mod watch;
 
 pub use batch::{Batch, IntakeContext, ReadError, RefusalKind, RefusedEvent};
 pub use counter::{EventCounter, EventLabels};
-pub use fields::{LONGEST_NAME, LONGEST_VALUE, MOST_ALERTS, MOST_LABELS};
-pub use keep::{Kept, keep};
+pub use fields::{LONGEST_NAME, LONGEST_VALUE, MAX_ALERTS, MAX_LABELS};
 pub use scope::{AllowedClusters, ForeignCluster};
+pub use store_events::{StoredEvents, store_events};
 
 use actions::json;
 use serde_json::Value;

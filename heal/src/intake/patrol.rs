@@ -2,7 +2,7 @@
 
 use super::{
     batch::{Batch, IntakeContext, ReadError, RefusalKind, RefusedEvent},
-    fields::{MOST_ALERTS, bounded},
+    fields::{MAX_ALERTS, bounded},
     labels,
     messages::{self, Messages},
 };
@@ -27,8 +27,8 @@ const WHAT: &str = "report of log patrol";
 pub fn read(body: &[u8]) -> Result<Report, ReadError> {
     let report: Report = json::read(body).map_err(|source| ReadError::Json { what: WHAT, source })?;
     let (findings, logs) = (report.findings.len(), report.patterns.len());
-    if findings.max(logs) > MOST_ALERTS {
-        let why = format!("{findings} findings and {logs} logs, but the limit for each is {MOST_ALERTS}");
+    if findings.max(logs) > MAX_ALERTS {
+        let why = format!("{findings} findings and {logs} logs, but the limit for each is {MAX_ALERTS}");
         return Err(ReadError::Shape { what: WHAT, why });
     }
     Ok(report)

@@ -51,4 +51,4 @@ pub const LONGEST_FILE: usize = 1024 * 1024;
 pub const LONGEST_PATTERN: usize = 1024;
 /// Maximum nesting depth of parentheses and `not`.
 pub const MAX_DEPTH: usize = 32;
-pub const MOST_PROBLEMS: usize = 25;
+pub const MAX_PROBLEMS: usize = 25;

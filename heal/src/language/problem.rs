@@ -1,6 +1,6 @@
 //! Errors and warnings about rule files.
 
-use super::{MOST_PROBLEMS, Span};
+use super::{MAX_PROBLEMS, Span};
 use actions::position::line_and_column;
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use std::fmt;
@@ -115,7 +115,7 @@ fn inside(span: Span, source: &str) -> std::ops::Range<usize> {
     start..line.min(source.len())
 }
 
-/// A list of at most [`MOST_PROBLEMS`] problems. Further problems are ignored.
+/// A list of at most [`MAX_PROBLEMS`] problems. Further problems are ignored.
 #[derive(Debug, Default)]
 pub(super) struct Problems(pub Vec<Problem>);
 
@@ -127,7 +127,7 @@ impl Problems {
     }
 
     pub fn full(&self) -> bool {
-        self.0.len() >= MOST_PROBLEMS
+        self.0.len() >= MAX_PROBLEMS
     }
 }
 

@@ -5,11 +5,12 @@ use super::audit::{actor, actor_of, headline};
 use super::owners::Owners;
 use crate::event::{Event, Fingerprint, State};
 use crate::healer::{Healer, Rooms};
-use crate::incident::{Alert, Change, Group, Handling, Incident, STORM_INCIDENTS, assign_to_incident};
+use crate::incident::{Alert, Change, Group, Handling, Incident, STORM_INCIDENTS};
 use jiff::Timestamp;
+use ledger::incident::assign_to_incident;
 use ledger::{
-    AlertRow, Fold, FoldState, Folded, HealingEntry, IncidentId, IncidentRow, Result, Ticker, WaitingEvent,
-    Wake,
+    AlertRow, BatchChanges, BatchKeys, BatchState, HealingEntry, IncidentId, IncidentRow, Result, Ticker,
+    WaitingEvent, Wake,
 };
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -66,7 +67,7 @@ async fn fold_batch(
     now: Timestamp,
 ) -> Result<u32> {
     let count = waiting.len() as u32;
-    let mut fold = Fold::default();
+    let mut fold = BatchKeys::default();
     let mut events = HashMap::new();
     for row in waiting {
         fold.events.push(row.id);
@@ -84,7 +85,12 @@ async fn fold_batch(
     Ok(if is_done { count } else { 0 })
 }
 
-fn apply_events(state: FoldState, events: &HashMap<i64, Event>, rooms: &Rooms, now: Timestamp) -> Folded {
+fn apply_events(
+    state: BatchState,
+    events: &HashMap<i64, Event>,
+    rooms: &Rooms,
+    now: Timestamp,
+) -> BatchChanges {
     let mut draft = FoldBatch::new(state.alerts, state.incidents);
     for event in state.events.iter().filter_map(|id| events.get(id)) {
         let (alert, change) = match draft.alerts.remove(&event.fingerprint) {
@@ -96,7 +102,7 @@ fn apply_events(state: FoldState, events: &HashMap<i64, Event>, rooms: &Rooms, n
     }
     draft.settle(now);
     let storms = state.storms.into_iter().collect();
-    Folded {
+    BatchChanges {
         alerts: draft.alert_rows(now),
         incidents: draft.incident_rows(&storms, rooms),
         entries: draft.entries(),

@@ -110,7 +110,7 @@ async fn submit(
 /// Returns the incident for which a rule submitted this request.
 /// Returns `None` for requests from people and schedules.
 pub fn incident_of(request: &Request) -> Option<IncidentId> {
-    let key = request.ask.key.strip_prefix("incident:").filter(|_| request.ask.actor.kind() == "alert")?;
+    let key = request.ask.key.strip_prefix("incident:").filter(|_| request.ask.actor.is_alert())?;
     key.split_once(':')?.0.parse().ok()
 }
 

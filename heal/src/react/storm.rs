@@ -59,7 +59,7 @@ async fn check(healer: &Healer, cluster: &str, now: Timestamp) -> Result<()> {
     };
     for room in healer.rooms.of(Some(cluster)) {
         let key = format!("storm:{cluster}:{turn:?}:{}:{room}", now.as_microsecond());
-        healer.ledger.say(&key, &room, None, &json!(notice)).await?;
+        healer.ledger.post(&key, &room, None, &json!(notice)).await?;
     }
     Ok(())
 }

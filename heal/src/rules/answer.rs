@@ -6,7 +6,7 @@ use crate::language::ast::{Condition, Operator, Value};
 use crate::language::{pattern, shown};
 
 /// Maximum number of table rows to search in the output of a command.
-const MOST_ROWS: usize = 1_000;
+const MAX_ROWS: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Observation {
@@ -122,7 +122,7 @@ fn rows(output: &str) -> String {
     let mut lines = output.lines().filter(|line| !line.trim().is_empty());
     let header: Vec<&str> = lines.next().unwrap_or_default().split_whitespace().collect();
     let mut rows = String::new();
-    for line in lines.take(MOST_ROWS) {
+    for line in lines.take(MAX_ROWS) {
         let cells: Vec<&str> = line.split_whitespace().collect();
         let columns = header.len().min(cells.len());
         for column in 0..columns {
@@ -225,7 +225,7 @@ mod tests {
         for odd in
             ["", "\n\n", "A B C", "A\n1 2 3\n", "A B C\n1\n", &"x ".repeat(100_000), &"a b\n".repeat(100_000)]
         {
-            assert!(rows(odd).lines().count() <= MOST_ROWS);
+            assert!(rows(odd).lines().count() <= MAX_ROWS);
         }
         assert_eq!(rows("A B\n1 2 3"), "A: 1, B: 2 3\n");
     }

@@ -133,7 +133,7 @@ fn long_labels_are_cut_but_their_alerts_stay_different() {
     assert_ne!(one.fingerprint, two.fingerprint);
     let labels = (0..1000).map(|place| (format!("l{place}"), json!("x")));
     let many: serde_json::Map<_, _> = labels.chain([("alertname".into(), json!("A"))]).collect();
-    assert_eq!(event(Value::Object(many)).labels.len(), heal::intake::MOST_LABELS);
+    assert_eq!(event(Value::Object(many)).labels.len(), heal::intake::MAX_LABELS);
 }
 
 proptest! {

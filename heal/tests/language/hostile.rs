@@ -2,7 +2,7 @@
 //! It must not panic, needs linear time, and gives short error messages.
 
 use super::{problems, report};
-use heal::language::{LONGEST_FILE, MOST_PROBLEMS, format, parse};
+use heal::language::{LONGEST_FILE, MAX_PROBLEMS, format, parse};
 use rustix::time::{ClockId, clock_gettime};
 
 fn filter(expression: &str) -> String {
@@ -18,7 +18,7 @@ fn growth(text: impl Fn(usize) -> String) -> f64 {
         let time = || {
             let start = clock_gettime(ClockId::ThreadCPUTime);
             let (file, found) = parse(&text);
-            assert!(found.len() <= MOST_PROBLEMS);
+            assert!(found.len() <= MAX_PROBLEMS);
             std::hint::black_box(format(&file));
             let end = clock_gettime(ClockId::ThreadCPUTime);
             (end.tv_sec - start.tv_sec) as f64 + (end.tv_nsec - start.tv_nsec) as f64 * 1e-9
@@ -77,7 +77,7 @@ fn a_file_that_is_too_long_is_not_parsed() {
 #[test]
 fn reports_are_short_even_for_very_long_input() {
     let rubbish = "% ".repeat(100_000);
-    assert_eq!(problems(&rubbish).len(), MOST_PROBLEMS);
+    assert_eq!(problems(&rubbish).len(), MAX_PROBLEMS);
     let wide = report(&filter(&format!("nmae == \"{}\"", "x".repeat(500_000))));
     assert!(wide.contains("did you mean `name`?"), "{wide}");
     assert!(wide.len() < 4_000, "{} bytes", wide.len());

@@ -20,6 +20,16 @@ impl Actor {
         self.0.split_once(':').map_or("", |(kind, _)| kind)
     }
 
+    /// Whether this is an AI agent.
+    pub fn is_agent(&self) -> bool {
+        self.kind() == "agent"
+    }
+
+    /// Whether this is an alert, in whose name healing rules make requests.
+    pub fn is_alert(&self) -> bool {
+        self.kind() == "alert"
+    }
+
     pub fn as_str(&self) -> &str {
         &self.0
     }

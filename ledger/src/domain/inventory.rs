@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// Maximum number of differences that a version lists. Further differences are only counted.
-const MOST_DIFFERENCES: usize = 5;
+const MAX_DIFFERENCES: usize = 5;
 /// Maximum length of a value in a difference, in characters.
 const LONGEST_VALUE: usize = 60;
 /// The start of the placeholder for a secret in a configuration. `(hidden a1.1f3c9a2b)` contains
@@ -167,9 +167,9 @@ pub fn differences(before: &Value, after: &Value) -> Vec<String> {
     let mut found = Vec::new();
     compare(&mut Vec::new(), before, after, &mut found);
     found.sort_by_key(|change| ChangedField::of(change));
-    if found.len() > MOST_DIFFERENCES {
-        let more = found.len() - MOST_DIFFERENCES;
-        found.truncate(MOST_DIFFERENCES);
+    if found.len() > MAX_DIFFERENCES {
+        let more = found.len() - MAX_DIFFERENCES;
+        found.truncate(MAX_DIFFERENCES);
         found.push(format!("{more} more"));
     }
     found

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 /// How long Petrel keeps an uploaded chart.
 pub(super) const RETENTION: SignedDuration = SignedDuration::from_hours(24);
 /// Maximum number of stored charts per person.
-pub const MOST_CHARTS: i64 = 20;
+pub const MAX_CHARTS: i64 = 20;
 
 impl Ledger {
     /// Stores a packed chart and returns its id. Returns `None` if the person has too many charts.
@@ -30,7 +30,7 @@ impl Ledger {
             person.0,
             archive,
             utc(now),
-            MOST_CHARTS
+            MAX_CHARTS
         );
         query.fetch_optional(&self.pool).await.map_err(sql("store a chart"))
     }

@@ -68,7 +68,7 @@ impl Ledger {
         let failed = sql("search events");
         let object = search.object.as_ref();
         let (words, pattern) = search.text.as_deref().map(words).unzip();
-        let mut tx = self.pool.begin().await.map_err(failed)?;
+        let mut tx = self.begin().await.map_err(failed)?;
         // Filters are optional, so a generic query plan would be slow for most searches.
         let query = sqlx::query("set local plan_cache_mode = force_custom_plan");
         query.execute(&mut *tx).await.map_err(failed)?;

@@ -46,7 +46,7 @@ pub struct Delivery {
     /// If set, only this person may see the card.
     pub only_for: Option<Actor>,
     pub subject: CardSubject,
-    /// The idempotency key that was passed to [`Ledger::say`].
+    /// The idempotency key that was passed to [`Ledger::post`].
     pub key: Option<String>,
     /// Set if the card answers an event from this room.
     pub reply: Option<ReplyTo>,

@@ -89,7 +89,7 @@ impl Ledger {
             return Ok(());
         }
         let failed = sql("store the inventory");
-        let mut tx = self.pool.begin().await.map_err(failed)?;
+        let mut tx = self.begin().await.map_err(failed)?;
         let query = sqlx::query!(
             "/* inventory.store */ insert into known_object
              select * from json_populate_recordset(null::known_object, $1::text::json)

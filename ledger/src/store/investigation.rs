@@ -60,7 +60,7 @@ impl Ledger {
         per_hour: u32,
     ) -> Result<Option<Timestamp>> {
         let (wrong, hour) = (sql("begin an investigation"), SignedDuration::from_hours(1));
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         lock(&mut tx, "investigations").await?;
         let entry = json!({ "incident": asked.incident, "place": asked.place });
         let query = sqlx::query!(
@@ -170,7 +170,7 @@ impl Ledger {
         now: Timestamp,
     ) -> Result<()> {
         let wrong = sql("end an investigation");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let query = sqlx::query!(
             "/* investigation.end */ with ended as (
                  update investigation set due_at = null, card = $2 where key = $1 and due_at is not null returning 1)

@@ -27,7 +27,7 @@ impl Ledger {
     /// Locks the state of an intake, and reads the state of these logs.
     pub async fn log_memory(&self, intake: &str, logs: &[String]) -> Result<LogMemory> {
         let wrong = sql("read the state of log rules");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let query =
             sqlx::query!("select pg_advisory_xact_lock(hashtext('petrel.log_memory'), hashtext($1))", intake);
         query.execute(&mut *tx).await.map_err(wrong)?;

@@ -16,7 +16,7 @@ impl Ledger {
         change: impl FnOnce(Option<Value>) -> (Value, T),
     ) -> Result<T> {
         let wrong = sql("store log messages");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let query = sqlx::query!(
             "select pg_advisory_xact_lock(hashtext('petrel.log_messages'), hashtext($1))",
             place

@@ -53,6 +53,7 @@ mod signed;
 mod step_row;
 mod stranger;
 mod time;
+mod transaction;
 mod verify;
 mod view;
 mod waiting;
@@ -60,7 +61,7 @@ mod whole_plan;
 
 pub use audit::*;
 pub use call::*;
-pub use chart::MOST_CHARTS;
+pub use chart::MAX_CHARTS;
 pub use checkpoint::*;
 pub use delivered::*;
 pub use delivery::*;

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 impl Ledger {
     /// Posts a card. A second call with the same key does nothing.
-    pub async fn say(
+    pub async fn post(
         &self,
         key: &str,
         place: &Place,

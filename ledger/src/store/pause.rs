@@ -84,7 +84,7 @@ impl Ledger {
     /// returns that person and writes nothing. During undo, a run cannot be cancelled.
     pub async fn pause_run(&self, fence: &Fence, wait: &RunWait, now: Timestamp) -> Result<Option<Actor>> {
         let wrong = sql("pause a run");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let Locked::Held { run, request, runner } = lock_run_and_request(&mut tx, self, fence).await? else {
             return Err(LedgerError::Fenced(fence.run));
         };
@@ -185,7 +185,7 @@ impl Ledger {
     }
 
     /// Reads the row of a run. Leaves out a question without a valid signature.
-    pub(super) fn run(&self, row: &str) -> Option<Run> {
+    pub(super) fn parse_run_row(&self, row: &str) -> Option<Run> {
         #[derive(Deserialize)]
         struct RunRow {
             question: Option<QuestionRow>,
@@ -218,9 +218,9 @@ impl Ledger {
     }
 
     /// Interrupts waiting runs whose targets an approved break-glass request needs.
-    pub async fn leave_targets(&self, now: Timestamp) -> Result<()> {
+    pub async fn preempt_waiting_runs(&self, now: Timestamp) -> Result<()> {
         let wrong = sql("give a target to a break-glass request");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let query = sqlx::query!(
             r#"/* run.leave */ select waiting.id, waiting.request, emergency.request as "by"
                from run emergency join run waiting on shares_target(waiting, emergency)
@@ -285,12 +285,12 @@ impl Ledger {
     ) -> Result<Decided> {
         let wrong = sql("answer a run's question");
         let refused = |refusal| Ok(Decided::Refused(refusal));
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let Some(request) = lock_request(&mut tx, self, id).await? else {
             return refused(Refusal::NoSuchRequest);
         };
-        // Lock the run too, because `leave_targets` replaces the question without locking the
-        // request.
+        // Lock the run too, because `preempt_waiting_runs` replaces the question without locking
+        // the request.
         let query = sqlx::query!(
             r#"select row_to_json(u)::text as "run!", (
                    select coalesce(json_agg(s order by s.phase, s.index), '[]')::text from step s where s.run = u.id
@@ -301,7 +301,7 @@ impl Ledger {
         );
         let row = query.fetch_optional(&mut *tx).await.map_err(wrong)?;
         let Some(row) = row else { return refused(not_asked()) };
-        let (run, steps) = (self.run(&row.run), self.readable_rows("step", &row.steps));
+        let (run, steps) = (self.parse_run_row(&row.run), self.readable_rows("step", &row.steps));
         let Some(asked) = run.as_ref().and_then(Run::asks) else { return refused(not_asked()) };
         let seen = asked.digest();
         if question.is_some_and(|question| question != seen) {
@@ -389,7 +389,7 @@ impl Ledger {
 
 fn not_asked() -> Refusal {
     Refusal::Policy {
-        reason: "This request is not waiting for that answer. Its card shows the current state.".into(),
+        reason: "This request is not waiting for that answer. Its card shows the current state. To stop an open request, use `cancel`.".into(),
     }
 }
 

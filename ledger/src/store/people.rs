@@ -190,7 +190,7 @@ impl Ledger {
     /// gets linked. Repeating the call is safe.
     pub async fn redeem_link(&self, code: &CodeHash, actor: &Actor, now: Timestamp) -> Result<Redeemed> {
         let failed = sql("redeem a link");
-        let mut tx = self.pool.begin().await.map_err(failed)?;
+        let mut tx = self.begin().await.map_err(failed)?;
         // Count the attempt first. The row lock serializes attempts of the same identity.
         let query = sqlx::query_scalar!(
             "insert into link_attempt as a (actor, failures, since) values ($1, 1, $2)

@@ -109,7 +109,7 @@ impl Ledger {
     /// Deletes old cards whose request or incident has ended, unless a delivery is pending.
     async fn prune_cards(&self, before: Timestamp, limit: i64) -> Result<u64> {
         let failed = sql("prune cards");
-        let mut tx = self.pool.begin().await.map_err(failed)?;
+        let mut tx = self.begin().await.map_err(failed)?;
         let old = sqlx::query_scalar!(
             "select c.id from card c left join request r on r.id = c.request left join incident i on i.id = c.incident
              where c.id < $1

@@ -47,7 +47,7 @@ impl Ledger {
         now: Timestamp,
     ) -> Result<()> {
         let wrong = sql("store a pull request");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let query = sqlx::query!(
             "/* pull_request.keep */ insert into pull_request
                  (request, repository, number, url, state, opened_at, due_at, signature)

@@ -125,7 +125,7 @@ impl Ledger {
         let id = RequestId(request.id);
         self.wake(Wake::Request(id));
         let (Some(mut run), Ok(ClaimedRun { token, approval, start_by, verified_signature })) =
-            (self.run(&row.run), read(&row.run))
+            (self.parse_run_row(&row.run), read(&row.run))
         else {
             return self.end_forged(id, FORGED, now).await;
         };
@@ -181,7 +181,7 @@ impl Ledger {
     /// Ends a claimed run that must not continue.
     async fn end_forged(&self, id: RequestId, because: &str, now: Timestamp) -> Result<Option<Claim>> {
         let wrong = sql("end a forged run");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         end_forged(&mut tx, id, because, now).await?;
         tx.commit().await.map_err(wrong)?;
         Ok(None)

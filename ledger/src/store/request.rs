@@ -29,7 +29,7 @@ impl Ledger {
         related: &Related,
     ) -> Result<Stored> {
         let wrong = sql("submit a request");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         // With a planned start, the limits are checked at that time.
         let limits = if request.planned_wait(request.created_at).is_some() { &[] } else { limits };
         if let Some(reached) = limit::reached(&mut tx, limits, request).await? {
@@ -69,7 +69,7 @@ impl Ledger {
         let (id, at) = (request.id, request.created_at);
         record(&mut tx, id, "request.submitted", ask.actor.as_str(), body, at).await?;
         queue_run(&mut tx, &self.keys, request, None).await?;
-        whole_plan::keep(&mut tx, &self.keys, request, plan).await?;
+        whole_plan::store(&mut tx, &self.keys, request, plan).await?;
         match related {
             Related::Replaces(old) if move_card(&mut tx, *old, id).await? => {}
             Related::Replaces(_) | Related::Nothing | Related::Line(_) | Related::Budget(_) => {
@@ -89,7 +89,7 @@ impl Ledger {
     /// approves the request, queues its run as `start` says.
     pub async fn vote(&self, id: RequestId, vote: &Vote, start: &Start) -> Result<Voted> {
         let wrong = sql("vote");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let Some(request) = lock_request(&mut tx, self, id).await? else {
             return Ok(Voted::Refused(Refusal::NoSuchRequest));
         };
@@ -166,7 +166,7 @@ impl Ledger {
         now: Timestamp,
     ) -> Result<Decided> {
         let wrong = sql("cancel a request");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let Some(request) = lock_request(&mut tx, self, id).await? else {
             return Ok(Decided::Refused(Refusal::NoSuchRequest));
         };
@@ -199,7 +199,7 @@ impl Ledger {
     /// requests cannot run even if nobody calls this function (G2).
     pub async fn expire(&self, now: Timestamp, limit: u32) -> Result<u32> {
         let wrong = sql("expire requests");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let query = sqlx::query!(
             r#"/* request.expire */ select id, row_to_json(r)::text as "request!",
                  (select row_to_json(u)::text from run u where u.request = r.id and u.ended_at is null limit 1) as run
@@ -213,7 +213,7 @@ impl Ledger {
         }
         let mut expired = Vec::new();
         for row in rows {
-            let run = row.run.and_then(|run| self.run(&run));
+            let run = row.run.and_then(|run| self.parse_run_row(&run));
             let wait = run.and_then(|run| Some(Wait { until: run.waits_for?, at: run.waits_until }));
             let expired_request =
                 self.request(&row.request).and_then(|request| request.expire(wait.as_ref(), now).ok());
@@ -256,7 +256,7 @@ impl Ledger {
             self.wake(Wake::Run);
         }
         // An incident may be waiting for this request.
-        if request.ask.actor.kind() == "alert" {
+        if request.ask.actor.is_alert() {
             self.wake(Wake::Incident);
         }
     }

@@ -52,7 +52,7 @@ impl Ledger {
         now: Timestamp,
     ) -> Result<()> {
         let wrong = sql("write a step's intent");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let row = StepRow::intended(fence.run, phase, index, intent, now)?;
         let query = sqlx::query!(
@@ -88,7 +88,7 @@ impl Ledger {
         now: Timestamp,
     ) -> Result<()> {
         let wrong = sql("write that a step was not tried");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let row = match self.step_row(&mut tx, fence.run, Phase::Act, index).await? {
             Some(row) => row,
@@ -133,7 +133,7 @@ impl Ledger {
         now: Timestamp,
     ) -> Result<()> {
         let wrong = sql("write a step's outcome");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let row = match self.step_row(&mut tx, fence.run, phase, index).await? {
             Some(row) if row.state == StepState::Intended => row.ended(state, outcome, now)?,
@@ -166,11 +166,10 @@ impl Ledger {
         Ok(())
     }
 
-    /// Starts verification until `until`. If verification has already started, returns its stored
-    /// end.
+    /// Starts verification and returns its deadline. A repeated call returns the stored deadline.
     pub async fn begin_verify(&self, fence: &Fence, until: Timestamp, now: Timestamp) -> Result<Timestamp> {
         let wrong = sql("begin to verify");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let Locked::Held { run, request, runner } = lock_run_and_request(&mut tx, self, fence).await? else {
             return Err(LedgerError::Fenced(fence.run));
         };
@@ -197,7 +196,7 @@ impl Ledger {
     /// state.
     pub async fn begin_undo(&self, fence: &Fence, because: &str, now: Timestamp) -> Result<()> {
         let wrong = sql("begin to undo");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let query = sqlx::query!(
             "/* run.undo */ update run set phase = 'undo', undo_because = $2, progress = null
@@ -246,7 +245,7 @@ impl Ledger {
         now: Timestamp,
     ) -> Result<Replanned> {
         let wrong = sql("store a new plan");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let (run, was, runner) = match lock_run_and_request(&mut tx, self, fence).await? {
             Locked::Held { run, request, runner } => (run, request, runner),
             Locked::Ended(request) => return Ok(Replanned::Stored(request)),
@@ -293,7 +292,7 @@ impl Ledger {
             query.execute(&mut *tx).await.map_err(wrong)?;
         }
         queue_run(&mut tx, &self.keys, &request, None).await?;
-        whole_plan::keep(&mut tx, &self.keys, &request, plan).await?;
+        whole_plan::store(&mut tx, &self.keys, &request, plan).await?;
         tx.commit().await.map_err(wrong)?;
         self.wake_for(&request);
         Ok(Replanned::Stored(request))
@@ -302,7 +301,7 @@ impl Ledger {
     /// Ends the run, and releases its lease and its target.
     pub async fn end_run(&self, fence: &Fence, ended: &Ended, now: Timestamp) -> Result<Request> {
         let wrong = sql("end a run");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let (run, request, runner) = match lock_run_and_request(&mut tx, self, fence).await? {
             Locked::Held { run, request, runner } => (run, request, runner),
             Locked::Ended(request) => return Ok(request),
@@ -342,7 +341,7 @@ impl Ledger {
     /// immediately.
     pub async fn release_run(&self, fence: &Fence) -> Result<()> {
         let wrong = sql("release a run");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let query = sqlx::query!(
             "/* run.release */ update run set worker = null, lease_until = null, progress = null where id = $1",

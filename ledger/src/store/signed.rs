@@ -13,7 +13,7 @@ use std::sync::PoisonError;
 use uuid::Uuid;
 
 /// Maximum number of ignored rows that a process remembers and logs.
-const MOST_IGNORED: usize = 1_000;
+const MAX_IGNORED: usize = 1_000;
 /// Maximum length of an ignored row in the log, in characters.
 const MAX_LOGGED_ROW_CHARS: usize = 200;
 
@@ -38,7 +38,7 @@ impl Ledger {
     pub(super) fn ignore(&self, row: &str, why: impl Display) {
         let row: String = row.chars().take(MAX_LOGGED_ROW_CHARS).collect();
         let mut ignored = self.ignored.lock().unwrap_or_else(PoisonError::into_inner);
-        if ignored.len() < MOST_IGNORED && ignored.insert(row.clone(), why.to_string()).is_none() {
+        if ignored.len() < MAX_IGNORED && ignored.insert(row.clone(), why.to_string()).is_none() {
             tracing::error!(
                 "ignored a row of the database: {row}: {why}. If you removed an old key from the key file, put it back. \
                  Otherwise somebody else wrote to the database: change the password of the serving role, and run \

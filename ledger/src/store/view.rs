@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use sqlx::{Postgres, QueryBuilder};
 
 /// Maximum number of undecided requests to return.
-const MOST_UNDECIDED: usize = 200;
+const MAX_UNDECIDED: usize = 200;
 /// Maximum number of pages to read for one list. A list needs more than one page only if forged
 /// rows had to be skipped.
 pub(super) const PAGES: usize = 20;
@@ -23,6 +23,7 @@ pub struct RequestFilter {
     /// An empty list selects any state.
     pub states: Vec<RequestState>,
     pub cluster: Option<String>,
+    pub namespace: Option<String>,
     /// Keys of the targets, as in [`Target::key`]. An empty list selects any target.
     pub targets: Vec<String>,
     pub person: Option<Person>,
@@ -144,14 +145,14 @@ impl Ledger {
                 before
             );
             let rows = query.fetch_all(&self.pool).await.map_err(sql("list undecided requests"))?;
-            let is_last = rows.len() < MOST_UNDECIDED;
+            let is_last = rows.len() < MAX_UNDECIDED;
             before = rows.last().map(|row| row.created_at);
             found.extend(rows.into_iter().filter_map(|row| self.read_view(row)));
-            if is_last || found.len() >= MOST_UNDECIDED {
+            if is_last || found.len() >= MAX_UNDECIDED {
                 break;
             }
         }
-        found.truncate(MOST_UNDECIDED);
+        found.truncate(MAX_UNDECIDED);
         Ok(found)
     }
 
@@ -161,7 +162,7 @@ impl Ledger {
         Some(RequestView {
             votes: self.votes(request.id, &row.votes).into_iter().map(|row| row.vote).collect(),
             request,
-            run: row.run.and_then(|run| self.run(&run)),
+            run: row.run.and_then(|run| self.parse_run_row(&run)),
             steps: self.readable_rows("step", &row.steps),
             pull_request: row.pull.and_then(|pull| self.signed_pull(&pull)).map(|(_, pull)| pull),
         })
@@ -214,8 +215,12 @@ impl Ledger {
             query.push(" and target = any(").push_bind(&filter.targets).push(")");
         }
         let person = filter.person.as_ref().map(|person| &person.0);
-        let equal =
-            [("cluster", filter.cluster.as_ref()), ("person", person), ("action", filter.action.as_ref())];
+        let equal = [
+            ("cluster", filter.cluster.as_ref()),
+            ("namespace", filter.namespace.as_ref()),
+            ("person", person),
+            ("action", filter.action.as_ref()),
+        ];
         for (column, value) in equal {
             if let Some(value) = value {
                 query.push(" and ").push(column).push(" = ").push_bind(value);

@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use serde_json::json;
 
 /// Maximum number of waiting requests to return.
-const MOST_WAITING: usize = 1_000;
+const MAX_WAITING: usize = 1_000;
 
 /// When a request starts after its approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,8 +41,8 @@ impl Ledger {
         // The statement has no limit, so that forged rows cannot push real rows out of the result.
         let (mut rows, mut waiting) = (query.fetch(&self.pool), Vec::new());
         while let Some(row) = rows.try_next().await.map_err(sql("list waiting runs"))? {
-            waiting.extend(self.request(&row.request).zip(self.run(&row.run)));
-            if waiting.len() == MOST_WAITING {
+            waiting.extend(self.request(&row.request).zip(self.parse_run_row(&row.run)));
+            if waiting.len() == MAX_WAITING {
                 break;
             }
         }
@@ -58,7 +58,7 @@ impl Ledger {
         now: Timestamp,
     ) -> Result<Option<LimitReached>> {
         let wrong = sql("release waiting runs");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let Some(request) = lock_request(&mut tx, self, id).await? else { return Ok(None) };
         let query = sqlx::query!(
             "select id, start_by, approval from run
@@ -112,7 +112,7 @@ impl Ledger {
     /// cancelled the request, returns that person and writes nothing.
     pub async fn postpone_run(&self, fence: &Fence, wait: &Wait, now: Timestamp) -> Result<Option<Actor>> {
         let wrong = sql("postpone a run");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let Locked::Held { run, request, runner } = lock_run_and_request(&mut tx, self, fence).await? else {
             return Err(LedgerError::Fenced(fence.run));
         };

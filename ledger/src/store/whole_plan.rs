@@ -7,7 +7,7 @@ use sqlx::PgConnection;
 
 /// Stores the encrypted plan of a new revision if the request can still run. When the request ends,
 /// the database trigger `request_over` deletes it.
-pub(super) async fn keep(tx: &mut PgConnection, keys: &Keys, request: &Request, plan: &Plan) -> Result<()> {
+pub(super) async fn store(tx: &mut PgConnection, keys: &Keys, request: &Request, plan: &Plan) -> Result<()> {
     if request.state.is_final() {
         return Ok(());
     }

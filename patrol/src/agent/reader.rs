@@ -34,7 +34,7 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// How many buffers to read of one log before the next log has its turn.
 const BUFFERS_PER_TURN: usize = 8;
 /// Maximum number of idle log files that stay open.
-const MOST_OPEN: usize = 500;
+const MAX_OPEN: usize = 500;
 /// How long a new log waits for the labels of its pod.
 const LABEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// When the agent starts for the first time, it does not report lines that are older than this.
@@ -181,7 +181,7 @@ impl Reader {
             RuleOrigin::Own(load) => load(),
             RuleOrigin::Petrel => {
                 let new = self.shared.rules.lock().unwrap_or_else(PoisonError::into_inner).take();
-                new.inspect(|new| keep(&self.options.state, new)).or_else(|| match self.has_rules {
+                new.inspect(|new| save_rules(&self.options.state, new)).or_else(|| match self.has_rules {
                     true => None,
                     // Petrel may not be reachable at the start, so use the rules of the last run.
                     false => serde_json::from_slice(&fs::read(self.options.state.join(RULES)).ok()?).ok(),
@@ -325,7 +325,7 @@ impl Reader {
             self.report.findings.append(&mut worker.found);
         }
         let open = self.tails.iter_mut().filter(|tail| tail.is_open());
-        open.skip(MOST_OPEN).for_each(Tail::close);
+        open.skip(MAX_OPEN).for_each(Tail::close);
         has_more
     }
 
@@ -400,7 +400,7 @@ impl Reader {
 }
 
 /// Stores the rules, so that the agent can use them after a restart without Petrel.
-fn keep(state: &Path, rules: &RuleSet) {
+fn save_rules(state: &Path, rules: &RuleSet) {
     let (new, path) = (state.join("rules.new"), state.join(RULES));
     let text = serde_json::to_vec(rules).unwrap_or_default();
     if let Err(error) = fs::write(&new, text).and_then(|()| fs::rename(&new, path)) {

@@ -23,14 +23,17 @@ use std::{
 /// Maximum number of records that a finding shows.
 const LINES: usize = 5;
 /// Maximum length of a record in a finding, in bytes.
-const WIDE: usize = 500;
+const MAX_LINE_BYTES: usize = 500;
 /// Maximum number of records of one log that are kept for later findings.
 const SAMPLES: usize = 50;
 /// Maximum length of a field value in a finding, in bytes.
-const VALUE: usize = 200;
-/// A new warning is reported when it was written this many times within [`SOON`].
+const MAX_VALUE_BYTES: usize = 200;
+/// A new warning is reported when it was written this many times within [`REPEAT_WINDOW`].
 const REPEATED: usize = 10;
-const SOON: SignedDuration = SignedDuration::from_mins(10);
+const REPEAT_WINDOW: SignedDuration = SignedDuration::from_mins(10);
+/// Severities of the findings about new messages, from 1 (lowest) to 5.
+const NEW_WARNING_SEVERITY: u8 = 2;
+const NEW_ERROR_SEVERITY: u8 = 3;
 
 /// A log of a container, a file or a systemd unit. It can consist of several files.
 pub struct Log {
@@ -132,7 +135,7 @@ impl Log {
         }
         let rules = self.rules.clone();
         rules.candidates(record.text, &text, candidates);
-        candidates.keep(&self.reads);
+        candidates.intersect_with(&self.reads);
         if candidates.is_empty() {
             return;
         }
@@ -188,8 +191,10 @@ impl Log {
         match &rule.rule.report {
             When::Missing(lasting) => self.arrived(&rule.rule, signed(*lasting), written, context),
             When::Seen { count, within, per } => {
-                let per =
-                    per.iter().map(|name| (name.clone(), mask(context.hide, &field(name), VALUE))).collect();
+                let per = per
+                    .iter()
+                    .map(|name| (name.clone(), mask(context.hide, &field(name), MAX_VALUE_BYTES)))
+                    .collect();
                 let labels = || {
                     let groups = groups.iter().map(Captures::group_info);
                     let names = groups.flat_map(|groups| groups.pattern_names(PatternID::ZERO).flatten());
@@ -236,7 +241,7 @@ impl Log {
         } else if self.samples.len() == SAMPLES {
             self.samples.pop_front();
         }
-        let text = String::from_utf8_lossy(&text[..text.len().min(2 * WIDE)]).into_owned();
+        let text = String::from_utf8_lossy(&text[..text.len().min(2 * MAX_LINE_BYTES)]).into_owned();
         self.samples.push_back((key.clone(), text));
         if !is_reached {
             return;
@@ -257,10 +262,10 @@ impl Log {
             per: count.per.clone(),
             labels: labels()
                 .into_iter()
-                .map(|(name, value)| (name, mask(context.hide, &value, VALUE)))
+                .map(|(name, value)| (name, mask(context.hide, &value, MAX_VALUE_BYTES)))
                 .collect(),
             summary,
-            lines: lines.map(|(_, line)| mask(context.hide, line.as_bytes(), WIDE)).collect(),
+            lines: lines.map(|(_, line)| mask(context.hide, line.as_bytes(), MAX_LINE_BYTES)).collect(),
             ..open.finding(&rule.name, rule.severity, &self.source)
         };
         count.open = Some(open);
@@ -368,8 +373,8 @@ impl Log {
     fn count_new(&mut self, at: usize, record: Record<'_>, context: &mut RecordContext<'_>) {
         let seen = &mut self.seen[at];
         let (name, severity, need, within) = match seen.level {
-            Level::Warning => (NEW_WARNING, 2, REPEATED, SOON),
-            _ => (NEW_ERROR, 3, 1, SignedDuration::ZERO),
+            Level::Warning => (NEW_WARNING, NEW_WARNING_SEVERITY, REPEATED, REPEAT_WINDOW),
+            _ => (NEW_ERROR, NEW_ERROR_SEVERITY, 1, SignedDuration::ZERO),
         };
         let written = record.written(context.now).min(context.now);
         let is_soon = written.duration_since(seen.first) <= within;
@@ -386,7 +391,7 @@ impl Log {
             report: When::EACH,
             severity,
         };
-        let message = mask(context.hide, self.groups.text(at).as_bytes(), VALUE);
+        let message = mask(context.hide, self.groups.text(at).as_bytes(), MAX_VALUE_BYTES);
         let per = BTreeMap::from([("message".to_string(), message)]);
         seen.reported = Some(key(name, &per));
         let id = format!("{}/{}:{}", self.name, context.file, record.offset);
@@ -403,7 +408,7 @@ impl Log {
         let has_new = self.has_new_patterns();
         let mut patterns = Vec::new();
         for (at, seen) in self.seen.iter_mut().enumerate().filter(|(_, seen)| seen.count > 0) {
-            let text = mask(hide, self.groups.text(at).as_bytes(), VALUE);
+            let text = mask(hide, self.groups.text(at).as_bytes(), MAX_VALUE_BYTES);
             let count = std::mem::take(&mut seen.count);
             seen.is_new = false;
             let is_error = seen.level == Level::Error;

@@ -48,7 +48,7 @@ impl Set {
     }
 
     /// Removes numbers that are not in `others`.
-    pub fn keep(&mut self, others: &Set) {
+    pub fn intersect_with(&mut self, others: &Set) {
         for (at, word) in self.0.iter_mut().enumerate() {
             *word &= others.0.get(at).copied().unwrap_or(0);
         }

@@ -328,6 +328,43 @@ async fn a_mistyped_command_is_corrected_with_one_click() {
 }
 
 #[tokio::test]
+async fn a_room_follows_new_messages_until_its_reader_scrolls_back() {
+    let Some(ann) = Browser::start(900, 500, false).await else { return };
+    let env = Environment::with(1).await.expect("an environment");
+    env.cluster.deployment("cart", 20).await.expect("a deployment");
+    ann.sign_in(&env.replicas[0].base, "ann").await;
+    let wait_for = async |condition: &str| {
+        let script = format!("const stream = document.querySelector('.stream'); return {condition}");
+        wait::until(condition, || async {
+            (ann.client.execute(&script, Vec::new()).await.ok()? == true).then_some(())
+        })
+        .await;
+    };
+    // Post a message without typing it, as if it came from somebody else.
+    let send = async |key: &str| {
+        let script = "const body = new URLSearchParams(new FormData(document.querySelector('[data-composer]'))); \
+            body.set('text', 'requests'); body.set('key', arguments[0]); fetch('/say', {method: 'POST', body})";
+        ann.client.execute(script, vec![key.into()]).await.expect("a message");
+    };
+    // The page shows the beginning of this long answer.
+    ann.type_line(&format!("get pods{}", env.at())).await;
+    wait_for("stream.scrollTop < -100").await;
+    send("first0123456789").await;
+    wait_for("stream.scrollTop > -5").await;
+
+    ann.client
+        .execute("document.querySelector('.stream').scrollTop = -300", Vec::new())
+        .await
+        .expect("scrolling");
+    send("second0123456789").await;
+    wait_for("stream.scrollTop < -100 && !document.querySelector('[data-unseen]').hidden").await;
+    ann.picture("new-messages.png").await;
+    ann.press("[data-unseen]").await;
+    wait_for("stream.scrollTop > -5 && document.querySelector('[data-unseen]').hidden").await;
+    ann.close().await;
+}
+
+#[tokio::test]
 async fn a_manifest_is_written_with_the_keyboard() {
     let Some(ann) = Browser::start(1280, 900, false).await else { return };
     let env = Environment::with(1).await.expect("an environment");

@@ -159,7 +159,11 @@ fn effects(env: &Environment) -> BTreeMap<String, usize> {
 async fn despite_bad_deliveries_and_kills_each_command_and_vote_counts_once() {
     let (count, kills) = if long() { (1000, 10) } else { (100, 3) };
     let platforms = Platforms { roomy: long(), ..Platforms::both(Inward::Connection) };
-    let mut env = Environment::with_platforms(2, platforms).await.expect("an environment");
+    let env = Environment::among(platforms).await.and_then(Environment::with_usual_leases);
+    let mut env = env.expect("an environment");
+    for _ in 0..2 {
+        env.start().await.expect("a replica");
+    }
     if !env.cluster.is_own() {
         return println!("skipped: the audit log of this cluster is unknown");
     }
@@ -225,6 +229,7 @@ async fn despite_bad_deliveries_and_kills_each_command_and_vote_counts_once() {
                     (Some("awaiting"), 0) if card.text.contains("Needs 1 approval") => {
                         waiting.push(card.request)
                     }
+                    (Some("failed" | "unknown"), _) => panic!("{workload}: {}", card.text),
                     _ => return None,
                 }
             }

@@ -64,7 +64,7 @@ async fn a_card_waits_some_seconds_for_its_picture_and_is_then_posted_without_it
         for _ in 0..rejections {
             slack.faults().plan("chat.postMessage", INVALID_BLOCKS);
         }
-        env.ledger.say(title, &place, None, &card(title, &picture)).await.expect("a card");
+        env.ledger.post(title, &place, None, &card(title, &picture)).await.expect("a card");
         let message = wait::until(title, || async {
             slack.messages(&ops).into_iter().find(|message| message.content.text.contains(title))
         })
@@ -87,7 +87,7 @@ async fn two_replicas_post_a_burst_of_cards_at_slacks_rate_and_each_card_once() 
     let place = Place(format!("slack:{}:{ops}", slack::TEAM));
     let titles: Vec<String> = (0..CARDS).map(|index| format!("burst {index:02}")).collect();
     for title in &titles {
-        env.ledger.say(title, &place, None, &card(title, &Value::Null)).await.expect("a card");
+        env.ledger.post(title, &place, None, &card(title, &Value::Null)).await.expect("a card");
     }
     let copies = || -> Vec<usize> {
         let messages = slack.messages(&ops);
@@ -218,7 +218,7 @@ async fn after_a_lost_answer_the_right_message_is_found_among_equal_ones() {
             discord.faults().plan("POST /channels", trouble);
             discord.faults().plan("GET /channels", Trouble::Status(503));
         }
-        env.ledger.say(&index.to_string(), &place, None, &card).await.expect("a card");
+        env.ledger.post(&index.to_string(), &place, None, &card).await.expect("a card");
         wait::until("the message", || async {
             let messages = discord.messages(&ops);
             // Petrel finds the message whose answer was lost, and edits it.

@@ -20,9 +20,9 @@ use crate::outside::CallError;
 use choose::{FileJob, Glob};
 use std::time::Duration;
 
-const MOST_PODS: usize = 20;
+const MAX_PODS: usize = 20;
 /// Maximum number of files in one pod that a plan may change.
-const MOST_FILES: usize = 200;
+const MAX_FILES: usize = 200;
 const LISTING: ExecLimits = ExecLimits { takes: Duration::from_secs(5), prints: 256 << 10 };
 /// Time limit of the action in seconds.
 const WITHIN_S: u32 = 300;
@@ -207,8 +207,8 @@ async fn places(subject: &LiveTarget, wanted: Option<&str>) -> Result<Vec<LogLoc
     let words = subject.words();
     match places.len() {
         0 => Err(PlanError::Invalid(format!("{words} has no running container"))),
-        count if count > MOST_PODS => Err(PlanError::Invalid(format!(
-            "{words} has {count} pods, but the limit is {MOST_PODS}; name a single pod"
+        count if count > MAX_PODS => Err(PlanError::Invalid(format!(
+            "{words} has {count} pods, but the limit is {MAX_PODS}; name a single pod"
         ))),
         _ => Ok(places),
     }
@@ -281,7 +281,7 @@ async fn choose(cluster: &Cluster, place: &LogLocation, glob: &Glob, keep: usize
     };
     let found = choose::read(&run(LIST, Vec::new()).await?);
     let mut jobs = choose::choose(glob, &found, keep);
-    if jobs.len() > MOST_FILES {
+    if jobs.len() > MAX_FILES {
         let why =
             format!("{} files of {} are too many at once; use a narrower pattern", jobs.len(), place.words());
         return Err(PlanError::Invalid(why));

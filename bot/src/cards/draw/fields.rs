@@ -35,7 +35,7 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     all.extend(starts.map(|at| ("Starts", time(at))));
     all.extend(ask.why.clone().map(|why| ("Why", why)));
     let requester = match &ask.with_person {
-        Some(why) if ask.actor.kind() == "agent" => format!("{}, {why}", ask.person),
+        Some(why) if ask.actor.is_agent() => format!("{}, {why}", ask.person),
         _ => ask.person.to_string(),
     };
     all.push(("Requested by", requester));

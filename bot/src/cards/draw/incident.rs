@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use ledger::{RequestId, RequestState, RequestView};
 use std::collections::BTreeMap;
 
-const MOST_EVIDENCE: usize = 6;
+const MAX_EVIDENCE: usize = 6;
 
 /// The card of an incident, which chats keep up to date.
 pub fn incident(
@@ -48,7 +48,7 @@ pub fn incident(
     if let Some(to) = &incident.escalated {
         fields.push(("Escalated to".to_string(), to.clone()));
     }
-    for evidence in handling.evidence.iter().skip(1).take(MOST_EVIDENCE) {
+    for evidence in handling.evidence.iter().skip(1).take(MAX_EVIDENCE) {
         fields.push((upper(&evidence.title), evidence.text.clone()));
     }
     let seen = handling.seen.as_ref();
@@ -117,7 +117,7 @@ pub fn incident_details(
         card.fields.extend(at.map(|at| (label.to_string(), time(at))));
     }
     card.fields.extend(
-        handling.evidence.iter().skip(1 + MOST_EVIDENCE).map(|one| (upper(&one.title), one.text.clone())),
+        handling.evidence.iter().skip(1 + MAX_EVIDENCE).map(|one| (upper(&one.title), one.text.clone())),
     );
     card.fields.push(("Id".to_string(), incident.id.0.to_string()));
     if !alerts.is_empty() {

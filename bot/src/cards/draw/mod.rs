@@ -26,19 +26,19 @@ use std::collections::BTreeMap;
 
 /// Maximum length of a log or diff on a card, in characters. Console pages show the whole text.
 const MAX_CODE_CHARS: usize = 6_000;
-const MOST_ROWS: usize = 100;
+const MAX_ROWS: usize = 100;
 
 /// The answer to a query, without its picture.
 pub fn answer(answer: Answer) -> Card {
     let Answer { title, text, fields, table, code, events, plot: _, commands } = answer;
     let mut footer = None;
     let table = table.map(|(header, mut rows)| {
-        if rows.len() > MOST_ROWS {
+        if rows.len() > MAX_ROWS {
             footer = Some(format!(
                 "{} more rows. Narrow it down with a namespace or a name.",
-                rows.len() - MOST_ROWS
+                rows.len() - MAX_ROWS
             ));
-            rows.truncate(MOST_ROWS);
+            rows.truncate(MAX_ROWS);
         }
         Table { header, rows, links: Vec::new() }
     });

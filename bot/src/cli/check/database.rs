@@ -35,7 +35,7 @@ pub async fn check(config: &Config, report: &mut CheckReport) {
         );
     }
     if let Err(error) = database.close().await {
-        report.error("database", &explain(&error), "look at the server's log");
+        report.error("database", &explain(&error), "check the Postgres log");
     }
 }
 

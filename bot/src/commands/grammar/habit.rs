@@ -86,8 +86,8 @@ fn without_output(words: Vec<Word>) -> Vec<Word> {
     while let Some(word) = words.next() {
         match word.text.as_str() {
             "-f" | "--follow" | "-w" | "--watch" => {}
-            "-o" | "--output" => drop(words.next()),
-            text if text.starts_with("-o") || text.starts_with("--output=") => {}
+            "-o" | "--output" | "--sort-by" => drop(words.next()),
+            text if ["-o", "--output=", "--sort-by="].iter().any(|start| text.starts_with(start)) => {}
             _ => kept.push(word),
         }
     }
@@ -104,6 +104,7 @@ pub fn ignored(line: &str) -> Option<String> {
         option if option.starts_with("-o") || option.starts_with("--output") => {
             Some("Petrel ignores `-o`. `describe KIND/NAME` shows the details of an object.".to_string())
         }
+        option if option.starts_with("--sort-by") => Some("Petrel ignores `--sort-by`.".to_string()),
         _ => None,
     });
     let mut notes: Vec<String> = notes.collect();

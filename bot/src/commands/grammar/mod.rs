@@ -24,10 +24,10 @@ pub use reference::{Described, command_help, described, overview, reference, sum
 pub use split::{MAX_COMMAND_CHARS, bare, join};
 pub use tree::is_command;
 pub(crate) use tree::{BREAK_GLASS, RUNBOOKS};
-pub(crate) use wrong::nearest;
 pub use wrong::send_instead;
 
 use crate::cards::{Button, Card};
+use actions::similar::nearest;
 use actions::{catalogue::Action, cluster::by_word, objects::Named, policy::PlannedStart, query::Query};
 use arguments::{ALL, DRY_RUN, TICKET};
 use clap::ArgMatches;
@@ -116,7 +116,7 @@ impl OwnLine {
 }
 
 /// Maximum number of mistakes to correct in one command. Each mistake can hide another one.
-const MOST_CORRECTIONS: u8 = 5;
+const MAX_CORRECTIONS: u8 = 5;
 
 /// Parses a command. The error is a card that points at the wrong word.
 pub fn parse(text: &str, context: &ParseContext<'_>) -> Result<ParsedCommand, Box<Card>> {
@@ -130,7 +130,7 @@ pub fn parse(text: &str, context: &ParseContext<'_>) -> Result<ParsedCommand, Bo
                 // Do not offer the corrected command as a button, because a button cannot send the
                 // file.
                 let instead = match file {
-                    None => instead(&wrong, text, context, MOST_CORRECTIONS),
+                    None => instead(&wrong, text, context, MAX_CORRECTIONS),
                     Some(_) => None,
                 };
                 wrong.card(text, &words, instead)
@@ -142,7 +142,7 @@ pub fn parse(text: &str, context: &ParseContext<'_>) -> Result<ParsedCommand, Bo
 /// Returns a button with the corrected command, if all its mistakes can be corrected.
 fn instead(wrong: &Wrong, line: &str, context: &ParseContext<'_>, left: u8) -> Option<Button> {
     let Some(texts) = wrong.corrected.as_ref().filter(|_| left > 0) else {
-        let is_corrected = left < MOST_CORRECTIONS;
+        let is_corrected = left < MAX_CORRECTIONS;
         return match wrong.lacks? {
             Lacks::Reason => Some(send_instead(line.into(), true)),
             Lacks::Place => is_corrected.then(|| send_instead(line.into(), false)),

@@ -1,8 +1,8 @@
 //! Help texts: the list of commands, the help of one command, and the page `docs/COMMANDS.md`.
 
 use super::tree::{BREAK_GLASS, CommandEntry, GROUPS, RUNBOOKS, entries, entry, example, tree};
-use super::wrong::nearest;
 use crate::cards::{Card, Code, Tone};
+use actions::similar::nearest;
 use std::fmt::Write;
 
 /// Returns the help of a command, or the list of commands if there is no topic.

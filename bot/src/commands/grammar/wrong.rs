@@ -7,6 +7,7 @@ use super::{
 };
 use crate::cards::{Button, Card, Code, Tone};
 use actions::cluster::{self, by_word};
+use actions::similar::nearest;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::ops::Range;
 
@@ -228,16 +229,6 @@ fn find_option(words: &[Word], command: Option<&clap::Command>, option: &str) ->
 /// Returns the value's name from clap's format, such as `NAMESPACE` from `--namespace <NAMESPACE>`.
 fn value_name(argument: &str) -> &str {
     argument.split_once('<').map_or(argument, |(_, name)| name.trim_end_matches(['>', '.', ']']))
-}
-
-/// Returns the most similar name, or `None` if no name is similar enough.
-pub fn nearest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let typed = typed.to_lowercase();
-    let scored = names
-        .map(|name| (strsim::damerau_levenshtein(&typed, name), strsim::jaro_winkler(&typed, name), name));
-    let near = scored
-        .filter(|(distance, similar, name)| *distance <= name.len().div_ceil(3).min(3) || *similar > 0.88);
-    near.min_by(|a, b| a.0.cmp(&b.0).then(b.1.total_cmp(&a.1))).map(|(_, _, name)| name)
 }
 
 /// Returns the shortest command that begins with `typed`, such as `restart` for `rest`. A whole

@@ -5,7 +5,7 @@ use super::problem::Problem;
 use crate::app::App;
 use axum::{Json, body::Bytes, extract::State};
 use jiff::Timestamp;
-use ledger::MOST_CHARTS;
+use ledger::MAX_CHARTS;
 use serde_json::{Value, json};
 
 /// Maximum size of a packed chart in bytes. Helm stores at most 1 MB per release.
@@ -25,7 +25,7 @@ pub(super) async fn push(
     }
     let kept = app.ledger.keep_chart(&who.person, &archive, Timestamp::now()).await?;
     let id = kept.ok_or_else(|| {
-        Problem::bad(&format!("You have {MOST_CHARTS} uploads already. Petrel deletes them after a day."))
+        Problem::bad(&format!("You have {MAX_CHARTS} uploads already. Petrel deletes them after a day."))
     })?;
     Ok(Json(json!({ "chart": format!("upload/{id}") })))
 }

@@ -14,9 +14,9 @@ use jiff::Timestamp;
 use ledger::{EntryFilter, IncidentId, LedgerError, Request, RequestFilter, RequestState};
 
 /// Maximum number of requests from which Petrel creates a draft.
-const MOST_CHANGES: u32 = 200;
+const MAX_CHANGES: u32 = 200;
 /// Maximum number of queries in a draft, and maximum number of audit log entries to search.
-const MOST_QUESTIONS: usize = 15;
+const MAX_QUESTIONS: usize = 15;
 const PAGE: u32 = 500;
 const PAGES: usize = 20;
 
@@ -54,7 +54,7 @@ async fn changes(
     let filter = RequestFilter {
         cluster: incident.group.cluster().map(String::from),
         before: incident.times.recovered,
-        limit: MOST_CHANGES,
+        limit: MAX_CHANGES,
         ..RequestFilter::default()
     };
     let found = app.requests_for(who, filter, now).await?.rows;
@@ -112,7 +112,7 @@ async fn questions(
             break;
         }
     }
-    questions.truncate(MOST_QUESTIONS);
+    questions.truncate(MAX_QUESTIONS);
     questions.reverse();
     Ok(questions)
 }

@@ -84,6 +84,7 @@ pub(super) async fn requests(
         ids: None,
         states,
         cluster: query.cluster,
+        namespace: None,
         targets: Vec::new(),
         person: query.person.map(Person),
         action: query.action,

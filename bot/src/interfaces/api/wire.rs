@@ -43,16 +43,16 @@ pub struct Answered {
 
 #[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-pub enum Word {
+pub enum VoteVerdict {
     Approve,
     Deny,
 }
 
-impl From<Word> for Verdict {
-    fn from(word: Word) -> Verdict {
-        match word {
-            Word::Approve => Verdict::Approve,
-            Word::Deny => Verdict::Deny,
+impl From<VoteVerdict> for Verdict {
+    fn from(verdict: VoteVerdict) -> Verdict {
+        match verdict {
+            VoteVerdict::Approve => Verdict::Approve,
+            VoteVerdict::Deny => Verdict::Deny,
         }
     }
 }
@@ -60,7 +60,7 @@ impl From<Word> for Verdict {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct VoteBody {
-    pub verdict: Word,
+    pub verdict: VoteVerdict,
     /// The reason for the vote, which the card shows.
     pub reason: Option<String>,
     /// The name of the cluster, if the request requires it as a confirmation.

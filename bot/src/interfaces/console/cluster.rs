@@ -20,7 +20,7 @@ use actions::objects::WORKLOADS;
 use actions::policy::Who;
 use axum::extract::{Path, Query, State};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{InventoryFilter, KnownObject, LedgerError, Target};
+use ledger::{IncidentFilter, InventoryFilter, KnownObject, LedgerError, Target};
 use maud::{Markup, html};
 
 const IN_CLUSTER: [&str; 2] = ["Node", "PersistentVolume"];
@@ -39,8 +39,6 @@ const USUAL: [(&str, &str); 3] =
     [("inspect", "Inspect"), ("nodes-forecast", "Forecast nodes"), ("maintenance", "Begin maintenance")];
 /// Maximum number of objects on a page.
 const MAX_OBJECTS: u32 = 10_000;
-/// Maximum number of incidents to read before filtering by the page's cluster or namespace.
-const MAX_SEARCHED_INCIDENTS: u32 = 200;
 const ROWS: usize = 10;
 /// The period of the timeline.
 const TIMELINE_PERIOD: SignedDuration = SignedDuration::from_hours(48);
@@ -179,13 +177,12 @@ pub(super) async fn happened(
     subject: &TimelineSubject,
     now: Timestamp,
 ) -> Result<Happened, LedgerError> {
-    let (mut incidents, awaiting, moments) = futures::try_join!(
-        app.incidents_for(who, true, MAX_SEARCHED_INCIDENTS, now),
+    let open = IncidentFilter { open: true, ..subject.incident_filter(ROWS as u32) };
+    let (incidents, awaiting, moments) = futures::try_join!(
+        app.incidents_for(who, open, now),
         app.awaiting_for(who, now),
         app.timeline_for(who, subject, now - TIMELINE_PERIOD, now)
     )?;
-    incidents.retain(|(incident, _)| subject.has(&incident.group));
-    incidents.truncate(ROWS);
     let is_production = app.clusters.get(&subject.cluster).is_ok_and(|cluster| cluster.is_production());
     Ok(Happened { incidents, awaiting, moments, is_production })
 }

@@ -222,13 +222,27 @@
   const source = find("[data-events]");
   const messages = find("#messages");
   const buttons = (root) => all(".button", root).map((button) => button.textContent).join();
-  // Appends a message. If it is longer than the screen, shows its beginning.
+  const scroller = find(".stream"), unseen = find("[data-unseen]");
+  const isAtEnd = () => scroller.scrollTop > -5;
+  // True if the page has scrolled to the beginning of a long message, and the reader has not moved.
+  let isParked = false;
+  for (const name of ["wheel", "touchmove", "pointerdown", "keydown"]) {
+    scroller?.addEventListener(name, () => { isParked = false; }, { passive: true });
+  }
+  scroller?.addEventListener("scroll", () => { if (unseen && isAtEnd()) unseen.hidden = true; });
+  unseen?.addEventListener("click", () => { scroller.scrollTop = 0; });
+  // Appends a message. If it is longer than the screen, shows its beginning. A reader who has
+  // scrolled back stays there, and gets a button that leads to the message.
   const append = (fresh) => {
-    const stream = find(".stream"), isAtEnd = stream.scrollTop > -5;
-    const show = () => { if (isAtEnd && fresh.offsetHeight > stream.clientHeight) fresh.scrollIntoView(); };
+    const follow = () => {
+      if (fresh !== messages.lastElementChild || !isAtEnd() && !isParked) return false;
+      isParked = fresh.offsetHeight > scroller.clientHeight;
+      if (isParked) fresh.scrollIntoView(); else scroller.scrollTop = 0;
+      return true;
+    };
     messages.append(fresh);
-    show();
-    find(".picture", fresh)?.addEventListener("load", show);
+    if (!follow() && unseen) unseen.hidden = false;
+    find(".picture", fresh)?.addEventListener("load", follow);
   };
   const upsert = (fresh) => {
     const old = document.getElementById(fresh.id);

@@ -10,7 +10,7 @@ use actions::policy::{Access, Scope, Who};
 use axum::extract::State;
 use futures::future::join_all;
 use jiff::Timestamp;
-use ledger::{RequestFilter, RequestState};
+use ledger::{IncidentFilter, RequestFilter, RequestState};
 use maud::Markup;
 use std::time::Duration;
 
@@ -33,8 +33,9 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
     let (who, now) = (viewer.who(), Timestamp::now());
     let in_states =
         |states: Vec<RequestState>| RequestFilter { states, limit: ROWS, ..RequestFilter::default() };
+    let filter = IncidentFilter { open: true, limit: ROWS, ..IncidentFilter::default() };
     let (incidents, waiting, changes) = futures::try_join!(
-        app.incidents_for(&who, true, ROWS, now),
+        app.incidents_for(&who, filter, now),
         app.requests_for(&who, in_states(vec![RequestState::Awaiting]), now),
         app.requests_for(&who, in_states(CHANGES.to_vec()), now),
     )?;

@@ -18,11 +18,11 @@ use axum::response::{IntoResponse, Redirect, Response};
 use heal::event::Event;
 use heal::incident::{Alert, Incident};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{IncidentId, LedgerError, RequestView};
+use ledger::{IncidentFilter, IncidentId, LedgerError, RequestView};
 use maud::{Markup, html};
 use serde::Deserialize;
 
-const MOST_INCIDENTS: u32 = 100;
+const MAX_INCIDENTS: u32 = 100;
 /// The number of recent incidents to which filters apply.
 const MAX_SEARCHED_INCIDENTS: u32 = 2_000;
 /// The period of the statistics in days.
@@ -45,9 +45,8 @@ pub(super) struct IncidentsPageQuery {
 
 impl IncidentsPageQuery {
     fn fits(&self, incident: &Incident, until: Option<Timestamp>) -> bool {
-        let fits = |wanted: &str, value: Option<&str>| wanted.is_empty() || value == Some(wanted);
-        fits(&self.cluster, incident.group.cluster())
-            && fits(&self.person, incident.taken.as_ref().map(|(by, _)| by.as_str()))
+        let taken_by = incident.taken.as_ref().map(|(by, _)| by.as_str());
+        (self.person.is_empty() || taken_by == Some(self.person.as_str()))
             && until.is_none_or(|until| incident.times.detected < until)
     }
 }
@@ -61,12 +60,14 @@ pub(super) async fn list(
 ) -> Result<Markup, ErrorPage> {
     let all = asked.show == "all";
     let (who, now) = (viewer.who(), Timestamp::now());
-    let is_filtered = [&asked.cluster, &asked.person, &asked.until].iter().any(|field| !field.is_empty());
-    let searched = if is_filtered { MAX_SEARCHED_INCIDENTS } else { MOST_INCIDENTS };
-    let mut found = app.incidents_for(&who, !all, searched, now).await?;
+    let is_filtered = !asked.person.is_empty() || !asked.until.is_empty();
+    let searched = if is_filtered { MAX_SEARCHED_INCIDENTS } else { MAX_INCIDENTS };
+    let cluster = Some(asked.cluster.clone()).filter(|name| !name.is_empty());
+    let wanted = IncidentFilter { open: !all, cluster, limit: searched, ..IncidentFilter::default() };
+    let mut found = app.incidents_for(&who, wanted, now).await?;
     let until = end_of_day(&asked.until, zone::of(&headers));
     found.retain(|(incident, _)| asked.fits(incident, until));
-    found.truncate(MOST_INCIDENTS as usize);
+    found.truncate(MAX_INCIDENTS as usize);
     let awaiting = app.awaiting_for(&who, now).await?;
     // Show the statistics only to people who may read all clusters.
     let since = now - SignedDuration::from_hours(24 * DAYS);

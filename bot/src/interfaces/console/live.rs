@@ -41,7 +41,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 
 /// Maximum number of open streams per person, over all tabs and devices.
-const MOST_STREAMS: usize = 12;
+const MAX_STREAMS: usize = 12;
 /// How far before the last event a stream resumes after lost notifications. Clocks of replicas
 /// differ, and a transaction can commit later than its timestamp. Sending a change twice is
 /// harmless.
@@ -70,7 +70,7 @@ impl Streams {
     fn seat(self: &Arc<Self>, who: &str) -> Option<Seat> {
         let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let count = open.entry(who.to_string()).or_default();
-        if *count >= MOST_STREAMS {
+        if *count >= MAX_STREAMS {
             return None;
         }
         *count += 1;
@@ -398,7 +398,7 @@ mod tests {
     #[test]
     fn the_number_of_streams_per_person_is_limited() {
         let streams = Arc::new(Streams::default());
-        let mut seats: Vec<Seat> = (0..MOST_STREAMS).map(|_| streams.seat("ann").unwrap()).collect();
+        let mut seats: Vec<Seat> = (0..MAX_STREAMS).map(|_| streams.seat("ann").unwrap()).collect();
         assert!(streams.seat("ann").is_none());
         assert!(streams.seat("bob").is_some());
         seats.pop();

@@ -128,9 +128,8 @@ pub(super) struct Say {
     text: String,
     /// The reason, which is added to the command.
     why: Option<String>,
-    /// Whether the command comes from a button on the page of an incident or a request.
-    #[serde(default)]
-    in_place: bool,
+    /// Present if the command comes from a button on the page of an incident or a request.
+    in_place: Option<String>,
 }
 
 fn wants_json(headers: &HeaderMap) -> bool {
@@ -211,7 +210,7 @@ pub(super) async fn say(
             false => answered(&app, &viewer, &form.room, None).await,
         };
     }
-    if form.in_place && wants_json(&headers) {
+    if form.in_place.is_some() && wants_json(&headers) {
         return Ok(Json(answer_in_place(&app, &viewer, &place, &form.key, text).await?).into_response());
     }
     let Sent { line, whisper, .. } = send(&app, &viewer, &place, &form.key, text).await?;

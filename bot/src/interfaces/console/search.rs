@@ -11,7 +11,7 @@ use crate::commands::{find, grammar};
 use actions::policy::Who;
 use axum::extract::{Query, State};
 use jiff::Timestamp;
-use ledger::{LedgerError, RequestFilter};
+use ledger::{IncidentFilter, LedgerError, RequestFilter};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -141,7 +141,8 @@ async fn incidents(
     words: &SearchWords,
     now: Timestamp,
 ) -> Result<Vec<SearchResult>, LedgerError> {
-    let all = app.incidents_for(who, false, MAX_SEARCHED_INCIDENTS, now).await?;
+    let filter = IncidentFilter { limit: MAX_SEARCHED_INCIDENTS, ..IncidentFilter::default() };
+    let all = app.incidents_for(who, filter, now).await?;
     let all = all.into_iter().map(|(incident, _)| {
         let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
         let state = if incident.end.is_some() { "ended" } else { "open" };

@@ -32,10 +32,10 @@ use std::{
 };
 
 /// Maximum number of failed attempts per network within `WINDOW`.
-const MOST_FAILURES: u32 = 10;
+const MAX_FAILURES: u32 = 10;
 const WINDOW: Duration = Duration::from_secs(60);
 /// Maximum number of networks to remember.
-const MOST_NETWORKS: usize = 10_000;
+const MAX_NETWORKS: usize = 10_000;
 
 /// Counts failed attempts per network, because one client can have many addresses.
 #[derive(Debug, Default)]
@@ -45,15 +45,15 @@ impl Failures {
     fn too_many(&self, from: IpAddr, now: Instant) -> bool {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.get(&from)
-            .is_some_and(|(count, since)| *count >= MOST_FAILURES && now.duration_since(*since) < WINDOW)
+            .is_some_and(|(count, since)| *count >= MAX_FAILURES && now.duration_since(*since) < WINDOW)
     }
 
     pub(super) fn add(&self, from: IpAddr, now: Instant) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if all.len() >= MOST_NETWORKS {
+        if all.len() >= MAX_NETWORKS {
             all.retain(|_, (_, since)| now.duration_since(*since) < WINDOW);
         }
-        if all.len() >= MOST_NETWORKS && !all.contains_key(&from) {
+        if all.len() >= MAX_NETWORKS && !all.contains_key(&from) {
             // The map is still full of recent failures, which suggests an attack. Forget them all,
             // so that the map cannot grow without limit.
             all.clear();
@@ -241,7 +241,7 @@ mod tests {
     fn ten_wrong_tokens_in_a_minute_block_only_their_own_network() {
         let (failures, start) = (Failures::default(), Instant::now());
         let (here, there) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
-        for _ in 0..MOST_FAILURES {
+        for _ in 0..MAX_FAILURES {
             assert!(!failures.too_many(here, start));
             failures.add(here, start);
         }
@@ -253,9 +253,9 @@ mod tests {
     #[test]
     fn the_number_of_networks_in_memory_is_limited() {
         let (failures, start) = (Failures::default(), Instant::now());
-        for n in 0..(MOST_NETWORKS as u32 + 10) {
+        for n in 0..(MAX_NETWORKS as u32 + 10) {
             failures.add(IpAddr::from(n.to_be_bytes()), start);
         }
-        assert!(failures.0.lock().unwrap().len() <= MOST_NETWORKS);
+        assert!(failures.0.lock().unwrap().len() <= MAX_NETWORKS);
     }
 }

@@ -76,7 +76,7 @@ pub enum InvalidInteraction {
     /// A field is missing or has an invalid value.
     #[error("an interaction without {0}")]
     Lacks(&'static str),
-    #[error("an interaction of the unknown type {0}")]
+    #[error("unknown interaction type {0}")]
     Unknown(u8),
 }
 
@@ -298,7 +298,7 @@ mod tests {
         assert_eq!(broken(|value| value["member"] = Value::Null), "an interaction without a user");
         assert_eq!(broken(|value| value["guild_id"] = json!("a:b")), "an interaction without a guild's id");
         assert_eq!(broken(|value| value["data"] = Value::Null), "an interaction without data");
-        assert_eq!(broken(|value| value["type"] = json!(99)), "an interaction of the unknown type 99");
+        assert_eq!(broken(|value| value["type"] = json!(99)), "unknown interaction type 99");
         assert!(read(b"{").is_err());
         assert!(matches!(read(br#"{"type":1,"version":1}"#), Ok(Incoming::Ping)));
     }

@@ -288,7 +288,7 @@ async fn store_message(
     // Strangers cause no calls to Discord. The inbox refuses and limits their commands.
     let is_known = app.gate.who(&actor).await?.is_some();
     if is_known && thread::is_closed_for_message(discord, from).await? {
-        app.ledger.say(&key, &place, None, &draw::json(&thread::refusal())).await?;
+        app.ledger.post(&key, &place, None, &draw::json(&thread::refusal())).await?;
         return Ok(None);
     }
     let arrival = Arrival { key, actor, place, event: event.clone(), reply_to: None };

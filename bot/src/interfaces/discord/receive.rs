@@ -157,5 +157,5 @@ async fn handle(app: &App, inbound: Inbound, acknowledged: Acknowledged) -> Rece
 /// Sends a private answer through the outbox.
 pub async fn answer_later(app: &App, inbound: &Inbound, card: &Card) -> Result<(), LedgerError> {
     let key = format!("inbox:{}", inbound.id);
-    app.ledger.say(&key, &inbound.place, Some(&inbound.actor), &draw::json(card)).await.map(drop)
+    app.ledger.post(&key, &inbound.place, Some(&inbound.actor), &draw::json(card)).await.map(drop)
 }

@@ -27,7 +27,7 @@ use tokio::time::sleep;
 const DENIAL_LASTS: SignedDuration = SignedDuration::from_hours(24);
 /// Maximum number of earlier requests that Petrel compares with a plan. An agent cannot make more
 /// requests in a day.
-const MOST_COMPARED: u32 = 1_000;
+const MAX_COMPARED: u32 = 1_000;
 /// Maximum time that a call can block other requests of the same person's agents.
 const TURN_LASTS: Duration = Duration::from_secs(30);
 const TURN_PAUSE: Duration = Duration::from_millis(100);
@@ -221,7 +221,7 @@ impl Agent {
         let filter = RequestFilter {
             states: vec![RequestState::Awaiting, RequestState::Denied],
             person: Some(planned.ask.person.clone()),
-            limit: MOST_COMPARED,
+            limit: MAX_COMPARED,
             ..RequestFilter::default()
         };
         let is_recent = |earlier: &Request| now.duration_since(earlier.updated_at) < DENIAL_LASTS;

@@ -12,6 +12,7 @@ use crate::{
         tls::{Greeter, TlsFault},
     },
 };
+use actions::json::items;
 use axum::{
     Json, Router,
     body::Bytes,
@@ -20,7 +21,7 @@ use axum::{
     routing::post,
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
-use object::{ENDED, SIGNATURE};
+use object::{ENDED, FINALIZER, SIGNATURE, has_ended};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -121,10 +122,15 @@ async fn created(app: &App, cluster: &str, request: &Value) -> Result<Value, Str
 fn changed(request: &Value) -> Result<Value, String> {
     let (new, old) = (&request["object"], &request["oldObject"]);
     let signature = |object: &Value| object["metadata"]["annotations"][SIGNATURE].clone();
-    // Without this label, Petrel would request a refused change again, in its creator's name.
-    let has_ended = |object: &Value| !object["metadata"]["labels"][ENDED].is_null();
-    let is_revived = has_ended(old) && !has_ended(new);
-    match new["spec"] == old["spec"] && signature(new) == signature(old) && !is_revived {
+    let has_label = |object: &Value| !object["metadata"]["labels"][ENDED].is_null();
+    let has_finalizer =
+        |object: &Value| items(&object["metadata"]["finalizers"]).any(|name| name == FINALIZER);
+    // Petrel needs both to notice a deletion, and to handle each object only once.
+    let keeps_marks = match has_ended(old) {
+        true => has_label(new) || !has_label(old),
+        false => has_label(new) == has_label(old) && has_finalizer(new) == has_finalizer(old),
+    };
+    match new["spec"] == old["spec"] && signature(new) == signature(old) && keeps_marks {
         true => Ok(Value::Null),
         false => Err("an Operation cannot be changed; delete it, and create another one".into()),
     }

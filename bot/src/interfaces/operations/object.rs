@@ -17,6 +17,11 @@ pub const FINALIZER: &str = "petrel.dev/request";
 /// Label of objects whose request has ended. Petrel lists only objects without this label.
 pub const ENDED: &str = "petrel.dev/ended";
 
+/// Whether the status of an object is final.
+pub fn has_ended(object: &Value) -> bool {
+    matches!(object["status"]["conditions"][0]["status"].as_str(), Some("True" | "False"))
+}
+
 /// A verified `Operation` object: the person, and the command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {

@@ -20,7 +20,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use heal::intake::{
-    AllowedClusters, Batch, IntakeContext, Kept, ReadError, RefusalKind, alertmanager, cloud_event, keep,
+    AllowedClusters, Batch, IntakeContext, ReadError, RefusalKind, StoredEvents, alertmanager, cloud_event,
+    store_events,
 };
 use jiff::Timestamp;
 use patrol::report::RuleSet;
@@ -103,8 +104,8 @@ async fn store(app: &App, intake: &Intake, request: Request) -> Result<Value, Bo
     }
     // CloudEvents and findings of log patrol have an id. Alerts have none.
     let has_ids = matches!(intake.kind, IntakeKind::CloudEvents | IntakeKind::Patrol);
-    let Kept { new, known, refused } =
-        keep(&app.healer, &intake.name, has_ids, batch, now).await.map_err(again)?;
+    let StoredEvents { new, known, refused } =
+        store_events(&app.healer, &intake.name, has_ids, batch, now).await.map_err(again)?;
     if let (0, Some(first)) = (new + known, refused.first()) {
         let all = refused.len();
         return Err(match refused.iter().any(|one| one.reason == RefusalKind::Cluster) {

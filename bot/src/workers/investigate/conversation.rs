@@ -143,7 +143,7 @@ impl Conversation<'_> {
         let incident = Map::from_iter([("id".to_string(), self.asked.incident.to_string().into())]);
         let incident = self.call("incident", incident).await?;
         if self.results.is_empty() {
-            return Ok(Conclusion::Unknown("You may no longer read this incident.".into()));
+            return Ok(Conclusion::Unknown("You no longer have permission to read this incident.".into()));
         }
         self.messages = vec![
             json!({"role": "system", "content": INSTRUCTIONS}),

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 /// Maximum number of days after the first occurrence of an event in which Petrel searches for
 /// repetitions.
-const MOST_DAYS: usize = 20_000;
+const MAX_DAYS: usize = 20_000;
 
 /// A line of the file: its name, its parameters and its value.
 type Property<'a> = (&'a str, &'a str, &'a str);
@@ -145,7 +145,7 @@ impl<'a> CalendarEvent<'a> {
         let Some(repeats) = &self.repeats else {
             return instant(self.start).filter(is_between).into_iter().collect();
         };
-        let days = (0..).map_while(|days| self.start.checked_add_days(Days::new(days))).take(MOST_DAYS);
+        let days = (0..).map_while(|days| self.start.checked_add_days(Days::new(days))).take(MAX_DAYS);
         let starts = days.filter(|day| repeats.includes(self.start.date(), day.date())).filter_map(instant);
         starts
             .take(repeats.count.unwrap_or(usize::MAX))

@@ -4,7 +4,7 @@
 use super::{
     message::{OtlpMessage, Rejected, ResourceRecords, SEND_LESS, Signal},
     parts::decode,
-    reader::{MOST_LOGS, NewLines},
+    reader::{MAX_LOGS, NewLines},
     resource::{members, of_resource, source, subject, text, time, value},
 };
 use crate::intake::IntakeContext;
@@ -65,8 +65,8 @@ impl Records {
         let field = |name: &str| source.get(name).map_or("", String::as_str);
         let log = json!([cluster, signal, field("namespace"), field("workload"), field("container")]);
         let log = log.to_string();
-        if self.logs.len() == MOST_LOGS && !self.logs.contains_key(&log) {
-            self.rejected.add(text.lines().count(), format!("more than {MOST_LOGS} workloads; {SEND_LESS}"));
+        if self.logs.len() == MAX_LOGS && !self.logs.contains_key(&log) {
+            self.rejected.add(text.lines().count(), format!("more than {MAX_LOGS} workloads; {SEND_LESS}"));
             return Ok(());
         }
         self.logs.entry(log).or_default().push(NewLines { cluster, source, text });

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     event::State,
     healer::Healer,
-    intake::{AllowedClusters, IntakeContext, keep, patrol},
+    intake::{AllowedClusters, IntakeContext, patrol, store_events},
 };
 use ::patrol::report::Report;
 use jiff::{SignedDuration, Timestamp};
@@ -63,7 +63,7 @@ pub(super) async fn read(
         all_known.extend(known.map(|known| (name, known)));
     }
     memory.store(all_changed, now).await?;
-    own.keep(all_known);
+    own.remember(all_known);
     Ok(rejected)
 }
 
@@ -84,6 +84,6 @@ async fn store(
         find_workload(&healer.ledger, &mut Services::new(), &mut first.subject, service).await?;
         firing.for_each(|event| event.subject = first.subject.clone());
     }
-    keep(healer, intake, true, batch, now).await?;
+    store_events(healer, intake, true, batch, now).await?;
     Ok(())
 }

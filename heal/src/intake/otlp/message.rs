@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 /// Maximum number of log records, spans or metric values in a message.
-pub(super) const MOST_RECORDS: usize = 100_000;
+pub(super) const MAX_RECORDS: usize = 100_000;
 /// Advice for senders that exceed a limit. It is part of error messages.
 pub(super) const SEND_LESS: &str =
     "set `send_batch_max_size: 8192` for the `batch` processor of the collector";
@@ -103,10 +103,8 @@ fn groups(body: Bytes) -> Result<Vec<ResourceRecords>, ReadError> {
         for scope in parts(group.clone(), 2) {
             for record in parts(scope?, 2) {
                 count += 1;
-                if count > MOST_RECORDS {
-                    return Err(ReadError::TooLarge(format!(
-                        "more than {MOST_RECORDS} records; {SEND_LESS}"
-                    )));
+                if count > MAX_RECORDS {
+                    return Err(ReadError::TooLarge(format!("more than {MAX_RECORDS} records; {SEND_LESS}")));
                 }
                 records.push(record?);
             }

@@ -2,14 +2,14 @@
 //! if a rule refers to them: `on event "queue.size" where labels.value > 100`.
 
 use super::{
-    message::{MOST_RECORDS, OtlpMessage, Rejected, ResourceRecords, SEND_LESS},
+    message::{MAX_RECORDS, OtlpMessage, Rejected, ResourceRecords, SEND_LESS},
     parts::{decode, parts},
-    resource::{MOST_SERVICES, Services, find_workload, labels, of_resource, subject, time},
+    resource::{MAX_SERVICES, Services, find_workload, labels, of_resource, subject, time},
 };
 use crate::{
     event::{Event, Evidence, Fingerprint, Origin, Severity, State, Subject},
     healer::Healer,
-    intake::{Batch, IntakeContext, fields::bounded, keep, kubernetes::new_event},
+    intake::{Batch, IntakeContext, fields::bounded, kubernetes::new_event, store_events},
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::LedgerError;
@@ -30,7 +30,7 @@ const HISTOGRAM: usize = 9;
 const EXPONENTIAL: usize = 10;
 const SUMMARY: usize = 11;
 /// Maximum number of values per message that may create an event.
-const MOST_EVENTS: usize = 1_000;
+const MAX_EVENTS: usize = 1_000;
 /// The annotation that contains the time of the last value.
 const MEASURED: &str = "measured";
 /// Minimum time between two events about the same problem.
@@ -64,8 +64,8 @@ impl NewEvents {
         let series = event.fingerprint;
         self.events.remove(&series);
         match next(self.active[&cluster].get(&series), event, is_problem) {
-            Some(_) if self.events.len() == MOST_EVENTS => {
-                self.rejected.add(1, format!("more than {MOST_EVENTS} values match rules; {SEND_LESS}"));
+            Some(_) if self.events.len() == MAX_EVENTS => {
+                self.rejected.add(1, format!("more than {MAX_EVENTS} values match rules; {SEND_LESS}"));
             }
             Some(event) => drop(self.events.insert(series, event)),
             None => {}
@@ -102,7 +102,7 @@ pub(super) async fn receive(
             && !find_workload(&healer.ledger, &mut services, &mut about, own.get("service")).await?
         {
             let count = wanted.iter().flat_map(|(_, metric)| points(metric)).count();
-            news.rejected.add(count, format!("more than {MOST_SERVICES} services; {SEND_LESS}"));
+            news.rejected.add(count, format!("more than {MAX_SERVICES} services; {SEND_LESS}"));
             continue;
         }
         for (name, metric) in &wanted {
@@ -110,8 +110,8 @@ pub(super) async fn receive(
                 // Yield, so that a large message does not block other tasks.
                 tokio::task::coop::consume_budget().await;
                 count += 1;
-                if count > MOST_RECORDS {
-                    news.rejected.add(1, format!("more than {MOST_RECORDS} values; {SEND_LESS}"));
+                if count > MAX_RECORDS {
+                    news.rejected.add(1, format!("more than {MAX_RECORDS} values; {SEND_LESS}"));
                     continue;
                 }
                 match event(name, kind, point, &own, &about, context) {
@@ -123,7 +123,7 @@ pub(super) async fn receive(
         }
     }
     let batch = Batch { events: news.events.into_values().collect(), ..Batch::default() };
-    keep(healer, intake, true, batch, context.received).await?;
+    store_events(healer, intake, true, batch, context.received).await?;
     Ok(news.rejected)
 }
 

@@ -22,7 +22,7 @@ const SILENT: SignedDuration = SignedDuration::from_hours(24);
 const COUNTED: SignedDuration = SignedDuration::from_mins(10);
 /// Maximum number of log streams per OTLP request.
 /// Also limits the streams per intake whose patterns are cached.
-pub(super) const MOST_LOGS: usize = 2_000;
+pub(super) const MAX_LOGS: usize = 2_000;
 /// How many ids of received messages to remember for each log.
 const IDS: usize = 20;
 
@@ -197,9 +197,9 @@ impl LogReader {
 
     /// Remembers the patterns of these logs. If there are too many logs, forgets the least recently
     /// active logs.
-    pub(super) fn keep(&mut self, known: Vec<(String, CachedLog)>) {
+    pub(super) fn remember(&mut self, known: Vec<(String, CachedLog)>) {
         self.known.extend(known);
-        while self.known.len() > MOST_LOGS {
+        while self.known.len() > MAX_LOGS {
             let oldest = self.known.iter().min_by_key(|(_, known)| known.log.last_read);
             let Some(oldest) = oldest.map(|(name, _)| name.clone()) else { return };
             self.known.remove(&oldest);

@@ -6,7 +6,7 @@ use crate::{
     event::{Subject, Workload},
     intake::{
         AllowedClusters,
-        fields::{LONGEST_NAME, MOST_LABELS, cut},
+        fields::{LONGEST_NAME, MAX_LABELS, cut},
         labels,
     },
 };
@@ -37,7 +37,7 @@ const NAMES: [(&str, &str); 11] = [
     ("service.name", "service"),
 ];
 /// Maximum number of services per message that Petrel looks up in the inventory.
-pub(super) const MOST_SERVICES: usize = 1_000;
+pub(super) const MAX_SERVICES: usize = 1_000;
 /// The prefixes that collectors use for the labels of pods.
 const POD_LABELS: [&str; 2] = ["k8s.pod.labels.", "k8s.pod.label."];
 
@@ -49,7 +49,7 @@ pub(super) fn labels(attributes: Vec<KeyValue>) -> BTreeMap<String, String> {
         Some((name, cut(&text(value(any?)), LONGEST_NAME)))
     };
     let short = attributes.into_iter().filter(|one| one.key.len() <= LONGEST_NAME);
-    short.take(MOST_LABELS).filter_map(label).collect()
+    short.take(MAX_LABELS).filter_map(label).collect()
 }
 
 /// Decodes a resource and returns its attributes as labels.
@@ -94,7 +94,7 @@ pub(super) async fn find_workload(
     }
     let key = (cluster.clone(), subject.namespace.clone(), service.clone());
     if !services.contains_key(&key) {
-        if services.len() == MOST_SERVICES {
+        if services.len() == MAX_SERVICES {
             return Ok(false);
         }
         let filter = InventoryFilter {

@@ -13,7 +13,7 @@ use ledger::FormulaOperation;
 use winnow::Parser;
 
 /// Maximum number of parts in a formula. This also limits the depth of its syntax tree.
-const MOST_PARTS: usize = 600;
+const MAX_PARTS: usize = 600;
 
 pub(super) fn formula(input: &mut Input<'_>) -> Parsed<Term> {
     input.state.parts = 0;
@@ -116,7 +116,7 @@ pub(super) fn path(input: &mut Input<'_>) -> Parsed<Term> {
 
 fn count(input: &mut Input<'_>) -> Parsed<()> {
     input.state.parts += 1;
-    if input.state.parts <= MOST_PARTS {
+    if input.state.parts <= MAX_PARTS {
         return Ok(());
     }
     let problem = Problem::error(peek(input).span, "this formula is too long");

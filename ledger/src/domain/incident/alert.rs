@@ -12,7 +12,7 @@ const WINDOW: SignedDuration = SignedDuration::from_mins(30);
 /// Flapping ends when the state has not changed for this long.
 const CALM: SignedDuration = SignedDuration::from_mins(15);
 /// Maximum number of state changes that Petrel remembers per alert.
-const MOST_TURNS: usize = 64;
+const MAX_TURNS: usize = 64;
 
 /// An ongoing problem that a source reports, such as an alert of Alertmanager or a problem in a
 /// watched cluster. An episode lasts from "firing" to "resolved".
@@ -120,7 +120,7 @@ impl Alert {
     /// Records a state change. Returns `otherwise` unless the alert is flapping.
     fn turn(mut self, now: Timestamp, otherwise: Change) -> (Alert, Change) {
         self.turns.retain(|turn| now.duration_since(*turn) < WINDOW);
-        if self.turns.len() == MOST_TURNS {
+        if self.turns.len() == MAX_TURNS {
             self.turns.remove(0);
         }
         self.turns.push(now);

@@ -15,7 +15,7 @@ const COOLDOWN: SignedDuration = SignedDuration::from_mins(5);
 /// If the problem returns within this time, the healing counts as ineffective.
 const HOLDS: SignedDuration = SignedDuration::from_mins(30);
 /// Number of ineffective healings in a row that block the rule for the target.
-const MOST_INEFFECTIVE: u32 = 3;
+const MAX_INEFFECTIVE: u32 = 3;
 
 /// A healing that was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,7 +130,7 @@ impl Brake {
 
     fn missed(self, now: Timestamp) -> Brake {
         let ineffective = self.ineffective.saturating_add(1);
-        let blocked = self.blocked.or((ineffective >= MOST_INEFFECTIVE).then_some(now));
+        let blocked = self.blocked.or((ineffective >= MAX_INEFFECTIVE).then_some(now));
         Brake { ineffective, blocked, ..self }
     }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// Maximum number of alert names that an incident stores.
-const MOST_NAMES: usize = 50;
+const MAX_NAMES: usize = 50;
 
 /// All alerts of a group, from the first event until all are resolved. An ended incident never
 /// changes.
@@ -119,7 +119,7 @@ impl Incident {
             Change::Began => {
                 self.active += 1;
                 self.alerts += u64::from(alert.incident != Some(self.id));
-                if self.names.len() < MOST_NAMES {
+                if self.names.len() < MAX_NAMES {
                     self.names.insert(alert.name.clone());
                 }
                 self

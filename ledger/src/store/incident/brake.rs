@@ -24,7 +24,7 @@ impl Ledger {
     ) -> Result<bool> {
         let wrong = sql("unblock a rule");
         let place = &target.key();
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         // Lock the cluster before the circuit breaker, like `change_incident` does, to avoid
         // deadlocks.
         let query = sqlx::query!(

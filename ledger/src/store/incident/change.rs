@@ -65,7 +65,7 @@ impl Ledger {
     ) -> Result<Option<T>> {
         let wrong = sql("change an incident");
         let _turn = self.changing.acquire().await;
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         // Lock the cluster first, then the incident, which `fold_events` also locks. The next
         // statement then sees all earlier changes.
         let query = sqlx::query!(
@@ -152,7 +152,7 @@ impl Ledger {
     /// Stores the evidence for an open incident, unless the incident already has evidence.
     pub async fn note_seen(&self, id: IncidentId, seen: Seen) -> Result<()> {
         let wrong = sql("store the evidence of an incident");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let incident = self.lock_incident(&mut tx, id).await?;
         let Some(incident) = incident.filter(|incident| incident.ended_at.is_none()) else { return Ok(()) };
         let mut handling: Handling = read(&incident.handling)?;

@@ -11,9 +11,9 @@ use sqlx::{PgConnection, PgExecutor};
 use std::collections::HashMap;
 use uuid::Uuid;
 
-/// A batch of events that are applied together.
+/// Identifies a batch of events that are applied together, and their alerts and incidents.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Fold {
+pub struct BatchKeys {
     pub events: Vec<i64>,
     pub fingerprints: Vec<Fingerprint>,
     pub groups: Vec<Group>,
@@ -21,7 +21,7 @@ pub struct Fold {
 
 /// The data that [`Ledger::fold_events`] reads for a batch.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct FoldState {
+pub struct BatchState {
     /// Events of the batch that no other replica has applied.
     pub events: Vec<i64>,
     /// The alerts of these events, and alerts that may have stopped flapping.
@@ -54,7 +54,7 @@ pub struct IncidentRow {
 
 /// The changes that [`Ledger::fold_events`] stores.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Folded {
+pub struct BatchChanges {
     pub alerts: Vec<AlertRow>,
     pub incidents: Vec<IncidentRow>,
     pub entries: Vec<HealingEntry>,
@@ -65,12 +65,12 @@ impl Ledger {
     /// counts once. Returns `false` if another replica is applying events at the moment.
     pub async fn fold_events(
         &self,
-        fold: &Fold,
+        fold: &BatchKeys,
         now: Timestamp,
-        decide: impl FnOnce(FoldState) -> Folded,
+        decide: impl FnOnce(BatchState) -> BatchChanges,
     ) -> Result<bool> {
         let wrong = sql("apply events");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let query =
             sqlx::query_scalar!(r#"select pg_try_advisory_xact_lock(hashtext('petrel.fold')) as "is_mine!""#);
         let is_mine = query.fetch_one(&mut *tx).await.map_err(wrong)?;
@@ -102,7 +102,7 @@ impl Ledger {
     async fn lock_incidents(
         &self,
         tx: &mut PgConnection,
-        fold: &Fold,
+        fold: &BatchKeys,
         now: Timestamp,
     ) -> Result<Vec<(IncidentColumns, Incident)>> {
         let query = sqlx::query_scalar!(
@@ -129,10 +129,10 @@ impl Ledger {
     async fn fold_state(
         &self,
         tx: &mut PgConnection,
-        fold: &Fold,
+        fold: &BatchKeys,
         incidents: Vec<Incident>,
         now: Timestamp,
-    ) -> Result<FoldState> {
+    ) -> Result<BatchState> {
         let query = sqlx::query!(
             r#"select
                 array(select id from event_waiting where id = any ($1) order by id) as "events!",
@@ -161,7 +161,7 @@ impl Ledger {
         }
         let storms = self.readable_rows::<StormColumns>("storm", &row.storms).into_iter();
         let storms = storms.filter(|storm| storm.is_signed(self)).map(|storm| storm.cluster).collect();
-        Ok(FoldState { events: row.events, alerts, incidents, storms })
+        Ok(BatchState { events: row.events, alerts, incidents, storms })
     }
 }
 

@@ -22,7 +22,8 @@ mod write;
 pub use change::{HealingState, Since};
 pub use claim::Heard;
 pub use figures::{Helped, RuleFigures};
-pub use fold::{AlertRow, Fold, FoldState, Folded, IncidentRow};
+pub use fold::{AlertRow, BatchChanges, BatchKeys, BatchState, IncidentRow};
+pub use read::IncidentFilter;
 pub use storm::{StormChange, StormState};
 pub use write::HealingChange;
 

@@ -2,13 +2,28 @@
 
 use super::signed::{AlertColumns, IncidentColumns, SilenceColumns};
 use crate::event::{Event, Fingerprint};
-use crate::incident::{Alert, Handling, Incident, Silence};
+use crate::incident::{Alert, Group, Handling, Incident, Silence};
 use crate::store::time::utc;
 use crate::store::view::PAGES;
 use crate::{IncidentId, Ledger, Result, sql};
 use chrono::{DateTime, Utc};
 use jiff::Timestamp;
-use sqlx::AssertSqlSafe;
+use serde_json::json;
+use sqlx::{AssertSqlSafe, Postgres, QueryBuilder};
+
+/// Selects incidents. Each field narrows the selection.
+#[derive(Clone, Debug, Default)]
+pub struct IncidentFilter {
+    /// Selects only incidents that have not ended.
+    pub open: bool,
+    pub cluster: Option<String>,
+    pub namespace: Option<String>,
+    pub group: Option<Group>,
+    /// Selects incidents that opened at this time or later.
+    pub since: Option<Timestamp>,
+    /// Maximum number of incidents, newest first.
+    pub limit: u32,
+}
 
 impl Ledger {
     /// Returns a page of incidents that opened since a time, oldest first. `after` is the last
@@ -40,15 +55,14 @@ impl Ledger {
 
     /// Returns the newest incidents, either all or only open ones.
     pub async fn incidents(&self, open: bool, limit: u32) -> Result<Vec<(Incident, Handling)>> {
-        let wanted = if open { "ended_at is null" } else { "true" };
-        let (most, mut found, mut before) = (limit as usize, Vec::new(), None::<DateTime<Utc>>);
+        self.find_incidents(&IncidentFilter { open, limit, ..IncidentFilter::default() }).await
+    }
+
+    /// Returns the newest incidents that match a filter.
+    pub async fn find_incidents(&self, filter: &IncidentFilter) -> Result<Vec<(Incident, Handling)>> {
+        let (most, mut found, mut before) = (filter.limit as usize, Vec::new(), None::<DateTime<Utc>>);
         for _ in 0..PAGES {
-            let query = sqlx::query_as(AssertSqlSafe(format!(
-                "select row_to_json(i)::text, opened_at from incident i
-                 where {wanted} and ($1::timestamptz is null or opened_at < $1) order by opened_at desc, id limit {limit}"
-            )));
-            let rows: Vec<(String, DateTime<Utc>)> =
-                query.bind(before).fetch_all(&self.pool).await.map_err(sql("list incidents"))?;
+            let rows = self.incident_page(filter, before).await?;
             before = rows.last().map(|(_, opened_at)| *opened_at);
             let rows: Vec<String> = rows.into_iter().map(|(row, _)| row).collect();
             found.extend(self.signed_incidents(&rows));
@@ -58,6 +72,41 @@ impl Ledger {
         }
         found.truncate(most);
         Ok(found)
+    }
+
+    /// Reads one page, with the time when each incident opened. Forged incidents are included.
+    async fn incident_page(
+        &self,
+        filter: &IncidentFilter,
+        before: Option<DateTime<Utc>>,
+    ) -> Result<Vec<(String, DateTime<Utc>)>> {
+        let mut query = QueryBuilder::<Postgres>::new(
+            "select row_to_json(i)::text, opened_at from incident i where true",
+        );
+        if filter.open {
+            query.push(" and ended_at is null");
+        }
+        if let Some(cluster) = &filter.cluster {
+            query.push(" and cluster = ").push_bind(cluster);
+        }
+        if let Some(namespace) = &filter.namespace {
+            // `place` is `Group::key`. Search it as text, because the JSON functions of PostgreSQL
+            // fail on a forged row.
+            let field = format!("\"namespace\":{}", json!(namespace));
+            query.push(" and position(").push_bind(field).push(" in place) > 0");
+        }
+        if let Some(group) = &filter.group {
+            query.push(" and place = ").push_bind(group.key());
+        }
+        if let Some(since) = filter.since {
+            query.push(" and opened_at >= ").push_bind(utc(since));
+        }
+        if let Some(before) = before {
+            query.push(" and opened_at < ").push_bind(before);
+        }
+        query.push(" order by opened_at desc, id limit ").push(filter.limit);
+        let query = query.build_query_as().persistent(false);
+        query.fetch_all(&self.pool).await.map_err(sql("list incidents"))
     }
 
     /// Returns the incidents that opened in a cluster between two times, oldest first.

@@ -33,7 +33,7 @@ impl Ledger {
         decide: impl FnOnce(StormState) -> (Option<StormChange>, T),
     ) -> Result<T> {
         let wrong = sql("check for an alert storm");
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         let query =
             sqlx::query!("select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext($1))", cluster);
         query.execute(&mut *tx).await.map_err(wrong)?;

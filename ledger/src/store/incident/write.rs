@@ -194,7 +194,7 @@ impl Ledger {
     pub async fn keep_silence(&self, silence: &Silence, entry: HealingEntry, now: Timestamp) -> Result<()> {
         let wrong = sql("store a silence");
         let cluster = silence.matcher.cluster.as_deref();
-        let mut tx = self.pool.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(wrong)?;
         // Take the lock of `change_incident`, so that every later decision sees the silence.
         let query =
             sqlx::query("select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce($1, '')))")

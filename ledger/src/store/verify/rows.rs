@@ -3,12 +3,13 @@
 
 use super::found::{AuditResult, Fault};
 use super::read::SharedSnapshot;
-use crate::store::rows::read;
+use crate::store::rows::{VoteRow, read};
 use crate::store::signed::SignedApproval;
 use crate::store::step_row::StepRow;
 use crate::store::time::timestamp;
 use crate::{
-    Decision, Ledger, Request, RequestId, RequestState, Result, RunId, Tally, Verdict, Vote, sql, tally,
+    Decision, GivenChoice, Ledger, Request, RequestId, RequestState, Result, RunId, Tally, Verdict, Vote,
+    sql, tally,
 };
 use futures::TryStreamExt;
 use jiff::Timestamp;
@@ -138,93 +139,124 @@ impl Ledger {
             if unsigned > 0 {
                 fault(format!("{unsigned} of its votes and answers are not signed by Petrel"));
             }
-            let current = votes.iter().filter(|row| row.revision == request.revision);
-            let is_approved = is_approved(&request, &current.map(|row| row.vote.clone()).collect::<Vec<_>>());
-            let votes = votes.iter().map(|row| {
-                let kind = if row.vote.verdict == Verdict::Approve { "vote.approved" } else { "vote.denied" };
-                vote(kind, row.vote.actor.as_str(), row.revision)
-            });
-            let answers = answers.iter().map(|given| answer(given.actor.as_str(), given.choice.as_str()));
-            // Each decision must have exactly one log entry.
-            let mut decisions: Vec<String> = votes.chain(answers).collect();
-            for recorded in entries.iter().filter_map(Recorded::decision) {
-                match decisions.iter().position(|decision| *decision == recorded) {
-                    Some(at) => drop(decisions.swap_remove(at)),
-                    None => {
-                        fault(format!("the audit log has \"{recorded}\", but no such vote or answer exists"))
-                    }
-                }
-            }
-            for missing in decisions {
-                fault(format!("\"{missing}\" is not in the audit log"));
-            }
+            compare_decisions(&votes, &answers, &entries, &mut fault);
             let runs: Vec<ApprovedRun> = self.readable_rows("run", &row.runs);
-            // Only the run of the current revision can be checked, because earlier plans are not
-            // stored.
-            for run in runs.iter().filter(|run| run.revision == request.revision) {
-                let start_by = run.start_by.unwrap_or(Timestamp::MIN);
-                if !is_approved
-                    || !self.keys.verify(
-                        "approval",
-                        &SignedApproval::new(&request, run.id, start_by),
-                        &run.approval,
-                    )
-                {
-                    fault(format!("nobody approved its run {}", run.id));
-                }
-            }
-            // Without this signature, `verified` has no effect. Only a wrong one is a fault.
-            for run in &runs {
-                let is_wrong = |signature: &str| !self.keys.verify("verified", &run.id, signature);
-                if run.verified_signature.as_deref().is_some_and(is_wrong) {
-                    fault(format!("Petrel did not sign the verification of its run {}", run.id));
-                }
-            }
+            self.check_runs(&request, &runs, &votes, &mut fault);
             let steps: Vec<StepRow> = self.readable_rows("step", &row.steps);
-            let signed = steps.iter().filter(|step| step.signature.is_some() && self.is_signed_step(step));
-            let unsigned_steps = row.step_count - signed.count() as i64;
-            let is_unsigned_success = request.state == RequestState::Succeeded && !request.has_succeeded;
+            let unsigned = self.unsigned_results(&request, &steps, row.step_count);
             if request.created_at < signed_since {
-                too_old += u64::from(unsigned_steps > 0 || is_unsigned_success);
+                too_old += u64::from(!unsigned.is_empty());
             } else {
-                if unsigned_steps > 0 {
-                    fault(format!("{unsigned_steps} of its steps are not signed by Petrel"));
-                }
-                if is_unsigned_success {
-                    fault("Petrel did not sign its success".into());
-                }
+                unsigned.into_iter().for_each(&mut fault);
             }
-            // Log entries about claims and about the start of verification contain no state.
-            let decided = matches!(
-                request.state,
-                RequestState::Approved
-                    | RequestState::Denied
-                    | RequestState::Cancelled
-                    | RequestState::Succeeded
-            );
-            let recorded = entries.iter().rev().find_map(Recorded::state);
-            if decided && recorded.as_deref() != Some(request.state.as_str()) {
-                fault(format!(
-                    "its state is {}, but the audit log has another state",
-                    request.state.as_str()
-                ));
-            }
+            compare_state(&request, &entries, &mut fault);
         }
         drop(requests);
         found.old_unsigned = too_old;
-        let mut missing = sqlx::query!(
-            r#"select request as "request!", body::text as "body!" from entry e
-               where kind = 'request.submitted' and request is not null
-                 and not exists (select from request r where r.id = e.request) order by request"#
-        )
-        .fetch(&mut conn);
-        while let Some(row) = missing.try_next().await.map_err(sql(COMPARE))? {
-            // Petrel deletes old dry runs.
-            if !read::<Body>(&row.body).unwrap_or_default().dry_run {
-                let what = "the request is in the audit log, but its row is missing".into();
-                found.add(Fault::Unexplained { request: RequestId(row.request), what });
+        find_deleted_requests(&mut conn, found).await
+    }
+
+    /// Checks the approvals and the verifications of the runs of a request.
+    fn check_runs(
+        &self,
+        request: &Request,
+        runs: &[ApprovedRun],
+        votes: &[VoteRow],
+        mut fault: impl FnMut(String),
+    ) {
+        let current = votes.iter().filter(|row| row.revision == request.revision);
+        let is_approved = is_approved(request, &current.map(|row| row.vote.clone()).collect::<Vec<_>>());
+        // Only the run of the current revision can be checked, because earlier plans are not
+        // stored.
+        for run in runs.iter().filter(|run| run.revision == request.revision) {
+            let start_by = run.start_by.unwrap_or(Timestamp::MIN);
+            if !is_approved
+                || !self.keys.verify(
+                    "approval",
+                    &SignedApproval::new(request, run.id, start_by),
+                    &run.approval,
+                )
+            {
+                fault(format!("nobody approved its run {}", run.id));
             }
         }
-        Ok(())
+        // Without this signature, `verified` has no effect. Only a wrong one is a fault.
+        for run in runs {
+            let is_wrong = |signature: &str| !self.keys.verify("verified", &run.id, signature);
+            if run.verified_signature.as_deref().is_some_and(is_wrong) {
+                fault(format!("Petrel did not sign the verification of its run {}", run.id));
+            }
+        }
     }
+
+    /// Describes the steps and the success of a request that have no valid signature. `stored` is
+    /// the number of its steps, including unreadable ones.
+    fn unsigned_results(&self, request: &Request, steps: &[StepRow], stored: i64) -> Vec<String> {
+        let signed = steps.iter().filter(|step| step.signature.is_some() && self.is_signed_step(step));
+        let unsigned_steps = stored - signed.count() as i64;
+        let mut unsigned = Vec::new();
+        if unsigned_steps > 0 {
+            unsigned.push(format!("{unsigned_steps} of its steps are not signed by Petrel"));
+        }
+        if request.state == RequestState::Succeeded && !request.has_succeeded {
+            unsigned.push("Petrel did not sign its success".into());
+        }
+        unsigned
+    }
+}
+
+/// Compares the votes and answers of a request with its log entries.
+fn compare_decisions(
+    votes: &[VoteRow],
+    answers: &[GivenChoice],
+    entries: &[Recorded],
+    mut fault: impl FnMut(String),
+) {
+    let votes = votes.iter().map(|row| {
+        let kind = if row.vote.verdict == Verdict::Approve { "vote.approved" } else { "vote.denied" };
+        vote(kind, row.vote.actor.as_str(), row.revision)
+    });
+    let answers = answers.iter().map(|given| answer(given.actor.as_str(), given.choice.as_str()));
+    // Each decision must have exactly one log entry.
+    let mut decisions: Vec<String> = votes.chain(answers).collect();
+    for recorded in entries.iter().filter_map(Recorded::decision) {
+        match decisions.iter().position(|decision| *decision == recorded) {
+            Some(at) => drop(decisions.swap_remove(at)),
+            None => fault(format!("the audit log has \"{recorded}\", but no such vote or answer exists")),
+        }
+    }
+    for missing in decisions {
+        fault(format!("\"{missing}\" is not in the audit log"));
+    }
+}
+
+/// Compares the state of a request with the last state in its log entries.
+fn compare_state(request: &Request, entries: &[Recorded], mut fault: impl FnMut(String)) {
+    // Log entries about claims and about the start of verification contain no state.
+    let decided = matches!(
+        request.state,
+        RequestState::Approved | RequestState::Denied | RequestState::Cancelled | RequestState::Succeeded
+    );
+    let recorded = entries.iter().rev().find_map(Recorded::state);
+    if decided && recorded.as_deref() != Some(request.state.as_str()) {
+        fault(format!("its state is {}, but the audit log has another state", request.state.as_str()));
+    }
+}
+
+/// Adds a fault for each request that is in the audit log, but has no row.
+async fn find_deleted_requests(conn: &mut PgConnection, found: &mut AuditResult) -> Result<()> {
+    let mut missing = sqlx::query!(
+        r#"select request as "request!", body::text as "body!" from entry e
+               where kind = 'request.submitted' and request is not null
+                 and not exists (select from request r where r.id = e.request) order by request"#
+    )
+    .fetch(conn);
+    while let Some(row) = missing.try_next().await.map_err(sql(COMPARE))? {
+        // Petrel deletes old dry runs.
+        if !read::<Body>(&row.body).unwrap_or_default().dry_run {
+            let what = "the request is in the audit log, but its row is missing".into();
+            found.add(Fault::Unexplained { request: RequestId(row.request), what });
+        }
+    }
+    Ok(())
 }

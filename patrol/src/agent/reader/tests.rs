@@ -315,5 +315,5 @@ fn a_hundred_thousand_idle_files_are_followed() {
         node.reader().read(false);
     }
     assert_eq!(node.reader().report.findings.len(), 1);
-    assert!(node.reader().tails.iter().filter(|tail| tail.is_open()).count() <= MOST_OPEN);
+    assert!(node.reader().tails.iter().filter(|tail| tail.is_open()).count() <= MAX_OPEN);
 }

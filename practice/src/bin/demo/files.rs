@@ -59,9 +59,9 @@ impl Files {
             end_left_behind(folder);
         }
         let port = port(&prometheus.join("port"), &config)?;
-        keep(&config, &petrel_toml(port))?;
-        keep(&folder.join("policy.toml"), POLICY)?;
-        keep(&rules.join("shop.heal"), RULES)?;
+        write_if_missing(&config, &petrel_toml(port))?;
+        write_if_missing(&folder.join("policy.toml"), POLICY)?;
+        write_if_missing(&rules.join("shop.heal"), RULES)?;
         Ok(Files {
             log: folder.join("petrel.log"),
             config,
@@ -145,7 +145,7 @@ fn secret(path: &Path, text: &str) -> std::io::Result<()> {
         .write_all(text.as_bytes())
 }
 
-fn keep(path: &Path, text: &str) -> anyhow::Result<()> {
+fn write_if_missing(path: &Path, text: &str) -> anyhow::Result<()> {
     if path.exists() {
         return Ok(());
     }

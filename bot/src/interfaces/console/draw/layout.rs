@@ -48,7 +48,7 @@ pub fn pages() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 /// Maximum number of urgent entries in the menu. The home page shows all.
-const MOST_NEEDS: usize = 6;
+const MAX_NEEDS: usize = 6;
 
 /// Draws a page for a person who is signed in.
 pub fn page(title: &str, here: Here<'_>, viewer: &Viewer, main: Markup) -> Markup {
@@ -101,7 +101,7 @@ pub fn menu(menu: &Menu, here: Option<Here<'_>>) -> Markup {
             section.needs.none[is_empty] aria-label="Needs you" {
                 p.top { a href="/" { "Needs you" } @if !menu.needs.is_empty() { span.count { (menu.needs.len()) } } }
                 @if is_empty { p { "Nothing right now" } } @else { ul {
-                    @for need in menu.needs.iter().take(MOST_NEEDS).chain(&menu.news) {
+                    @for need in menu.needs.iter().take(MAX_NEEDS).chain(&menu.news) {
                         li { a href=(need.link) data-need { strong { (prose(&need.verb)) ":" } " " (visible::line(&need.what))
                             @if !need.cluster.is_empty() { " in " (visible::line(&need.cluster)) }
                         } }

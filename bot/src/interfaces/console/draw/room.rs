@@ -99,6 +99,7 @@ impl RoomPage<'_> {
     fn composer(&self) -> Markup {
         html! {
             div.composer {
+                button.button.primary.unseen type="button" data-unseen hidden { "New messages ↓" }
                 ul.complete #options role="listbox" aria-label="completions" hidden {}
                 form method="post" action="/say" autocomplete="off" data-composer {
                     input type="hidden" name="csrf" value=(self.viewer.csrf);

@@ -49,7 +49,7 @@ const ATTEMPT_LASTS: i64 = 600;
 const FRESH: Duration = Duration::from_secs(30);
 const PATIENCE: Duration = Duration::from_secs(6);
 /// Maximum number of groups of a person.
-const MOST_GROUPS: usize = 500;
+const MAX_GROUPS: usize = 500;
 
 /// The path to which the provider redirects people.
 const REDIRECT: &str = "/sign-in/oidc/done";
@@ -242,5 +242,5 @@ fn groups(claims: &Map<String, Value>, claim: &str) -> Vec<String> {
         Some(Value::String(group)) => vec![group.as_str()],
         _ => Vec::new(),
     };
-    groups.into_iter().take(MOST_GROUPS).map(String::from).collect()
+    groups.into_iter().take(MAX_GROUPS).map(String::from).collect()
 }

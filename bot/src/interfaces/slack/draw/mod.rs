@@ -49,7 +49,7 @@ impl Message {
 const TEXT_ROOM: usize = limit::SECTION;
 const FIELDS_ROOM: usize = 4_000;
 const STEPS_ROOM: usize = 2_000;
-const MOST_FIELDS: usize = 3 * limit::FIELDS;
+const MAX_FIELDS: usize = 3 * limit::FIELDS;
 const FOOTER_ROOM: usize = 600;
 const LINKS_ROOM: usize = 2_000;
 
@@ -160,7 +160,7 @@ impl Drawing {
         let mut room = FIELDS_ROOM.min(self.left);
         let mut drawn = Vec::new();
         for (label, value) in fields {
-            if room < 40 || drawn.len() >= MOST_FIELDS {
+            if room < 40 || drawn.len() >= MAX_FIELDS {
                 self.cut = true;
                 break;
             }

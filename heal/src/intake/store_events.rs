@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 
 /// How many events of a message were stored, already known, or refused.
 #[derive(Debug)]
-pub struct Kept {
+pub struct StoredEvents {
     pub new: u64,
     /// Number of events that had already arrived before.
     pub known: u64,
@@ -21,13 +21,13 @@ pub struct Kept {
 /// Stores the events of a message. The sender gets its answer only afterwards.
 /// If `has_ids` is true, an event with a known id is a repetition.
 /// Otherwise whole events are compared, so that an alert with a higher severity counts as new.
-pub async fn keep(
+pub async fn store_events(
     healer: &Healer,
     intake: &str,
     has_ids: bool,
     batch: Batch,
     now: Timestamp,
-) -> Result<Kept, LedgerError> {
+) -> Result<StoredEvents, LedgerError> {
     let foreign: Vec<_> = batch.refused.iter().filter(|one| one.reason == RefusalKind::Cluster).collect();
     if let Some(first) = foreign.first() {
         tracing::warn!(
@@ -50,7 +50,7 @@ pub async fn keep(
     {
         healer.events.get_or_create(&EventLabels { intake: intake.into(), outcome }).inc_by(count);
     }
-    Ok(Kept { new, known, refused: batch.refused })
+    Ok(StoredEvents { new, known, refused: batch.refused })
 }
 
 /// Labels of kube-state-metrics whose names look like secrets, but whose values are harmless:
