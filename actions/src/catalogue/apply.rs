@@ -2,7 +2,7 @@
 
 use super::{change::merge_patch, draft::unblock, manifest, prelude::*};
 use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, exact};
-use crate::objects::{configured, diff, diff_new, listed, node_access, service_account, text};
+use crate::objects::{configured, diff, diff_new, listed, node_access, service_accounts, text};
 use crate::policy::Scope;
 use futures::future::try_join_all;
 use ledger::{Flow, Target, UndoWhen};
@@ -175,8 +175,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let replaces_pods = |ObjectChange { before, after, .. }: &ObjectChange| {
         let differs =
             |at: &str| before.as_ref().is_some_and(|before| before.pointer(at) != after.pointer(at));
-        // With access to the node, even a new image or schedule is dangerous.
-        differs("/spec/template") || differs("/spec") && !node_access(after).is_empty()
+        let pods = ["/spec/template", "/spec/jobTemplate", "/spec/containers", "/spec/initContainers"];
+        // With access to the node, even a new schedule is dangerous.
+        pods.into_iter().any(differs) || differs("/spec") && !node_access(after).is_empty()
     };
     let is_high = |change: &ObjectChange| {
         POWERFUL.contains(&change.object.kind.as_str())
@@ -211,9 +212,10 @@ pub(super) fn new_powers(change: &ObjectChange) -> Vec<String> {
 /// Returns a warning if pods get another service account, or new pods do not use the default one.
 fn takes_account(change: &ObjectChange) -> Option<String> {
     let ObjectChange { object, before, after, .. } = change;
-    let account = service_account(after);
-    (account != before.as_ref().map_or("default", service_account))
-        .then(|| format!("{} {} gets the rights of the service account {account}", object.kind, object.name))
+    let known = service_accounts(before.as_ref().unwrap_or(&Value::Null));
+    let new = Vec::from_iter(service_accounts(after).difference(&known).copied()).join(", ");
+    (!new.is_empty())
+        .then(|| format!("{} {} gets the rights of the service account {new}", object.kind, object.name))
 }
 
 /// Returns a warning if a namespace enforces a weaker Pod Security level than before.

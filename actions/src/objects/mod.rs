@@ -24,7 +24,7 @@ pub(crate) use ledger::Quantity;
 pub(crate) use mask::mask_object;
 pub(crate) use pods::{
     amount, belongs_to, controller, is_live, node_access, pod_selector, pods_of, pods_to_move, pods_with,
-    quantity, requests, service_account, text,
+    quantity, requests, service_accounts, text,
 };
 pub(crate) use redact::redact;
 pub(crate) use revisions::{PodRevision, canonical, revisions};

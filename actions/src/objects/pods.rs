@@ -5,7 +5,7 @@ use crate::cluster::{Cluster, Result};
 use crate::json::items;
 use ledger::ObjectRef;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const MAX_PODS: u32 = 5_000;
 
@@ -59,7 +59,10 @@ const NODE_CAPABILITIES: [&str; 7] =
 /// Returns the settings that let an object's pods take over their node.
 /// Examples: `hostPID`, `hostPath /`, `web: privileged`.
 pub fn node_access(object: &Value) -> Vec<String> {
-    let Some(pod) = pod_spec(object) else { return Vec::new() };
+    pod_specs(object).flat_map(node_access_of).collect()
+}
+
+fn node_access_of(pod: &Value) -> Vec<String> {
     let shared = ["hostNetwork", "hostPID", "hostIPC"].into_iter().filter(|name| pod[*name] == true);
     // The spec of a PersistentVolume has the same fields as a volume of a pod.
     let volumes = items(&pod["volumes"]).chain([pod]);
@@ -81,16 +84,19 @@ pub fn node_access(object: &Value) -> Vec<String> {
     access
 }
 
-/// Returns the service account of an object's pods.
-pub fn service_account(object: &Value) -> &str {
+/// Returns the service accounts that an object's pods use.
+pub fn service_accounts(object: &Value) -> BTreeSet<&str> {
     // Kubernetes still accepts the deprecated field `serviceAccount`.
-    let named = |field: &str| pod_spec(object)?[field].as_str().filter(|name| !name.is_empty());
-    named("serviceAccountName").or_else(|| named("serviceAccount")).unwrap_or("default")
+    let fields = pod_specs(object).flat_map(|pod| [&pod["serviceAccountName"], &pod["serviceAccount"]]);
+    let named: BTreeSet<&str> = fields.filter_map(Value::as_str).filter(|name| !name.is_empty()).collect();
+    if named.is_empty() { BTreeSet::from(["default"]) } else { named }
 }
 
-fn pod_spec(object: &Value) -> Option<&Value> {
+/// Returns every place that can describe pods. A manifest can have a harmless one beside the real
+/// one, and the API server may drop the harmless one silently.
+fn pod_specs(object: &Value) -> impl Iterator<Item = &Value> {
     let specs = ["/spec/jobTemplate/spec/template/spec", "/spec/template/spec", "/spec"];
-    specs.iter().find_map(|at| object.pointer(at))
+    specs.into_iter().filter_map(|at| object.pointer(at))
 }
 
 pub fn controller(object: &Value) -> Option<&Value> {
@@ -183,6 +189,15 @@ mod tests {
         let pod = json!({"spec": {"containers": [{"name": "a", "securityContext": context}]}});
         assert_eq!(node_access(&pod), ["a: all"]);
         assert_eq!(node_access(&json!({"spec": {"hostPath": {"path": "/"}}})), ["hostPath /"]);
+    }
+
+    #[test]
+    fn an_unknown_field_does_not_hide_what_a_pod_may_do() {
+        let pod = json!({"hostPID": true, "serviceAccountName": "admin"});
+        let decoy = json!({"spec": {"template": {"spec": {}}}});
+        let job = json!({"spec": {"template": {"spec": pod}, "jobTemplate": decoy}});
+        assert_eq!(node_access(&job), ["hostPID"]);
+        assert!(service_accounts(&job).contains("admin"));
     }
 
     #[test]

@@ -136,6 +136,24 @@ async fn another_service_account_and_weaker_pod_security_are_a_high_risk() {
 }
 
 #[tokio::test]
+async fn another_image_in_a_cron_job_is_a_high_risk() {
+    let env = Environment::new("runner_apply_cron").await;
+    // Use an administrator, so that the test does not depend on the generated roles.
+    env.admin();
+    let env = env.configured(|config| config.kubeconfig.as_mut().expect("a file").set_file_name("admin"));
+    let cron_job = |image: &str| {
+        let pod = json!({"restartPolicy": "Never", "containers": [{"name": "app", "image": image}]});
+        let spec = json!({"schedule": "0 3 * * *", "jobTemplate": {"spec": {"template": {"spec": pod}}}});
+        let metadata = json!({"name": "report", "namespace": NAMESPACE});
+        json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": metadata, "spec": spec})
+    };
+    env.practice.apply(cron_job("shop/report:1"));
+    let submitted = apply(&env, &[cron_job("other/report:1")]).await;
+    let Submitted::Request { request, .. } = submitted else { panic!("{submitted:?}") };
+    assert_eq!(request.plan.risk, Risk::High);
+}
+
+#[tokio::test]
 async fn if_a_rollout_fails_new_objects_are_deleted_and_others_are_restored() {
     let env = Environment::new("runner_apply_undo").await;
     env.deployment("checkout", 1).await;
