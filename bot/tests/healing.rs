@@ -258,6 +258,30 @@ async fn policy_decides_who_may_take_over_silence_and_unblock_an_incident() {
 }
 
 #[tokio::test]
+async fn a_card_shows_a_silence_and_has_a_button_that_ends_it() {
+    let mut env = Environment::new("healing_end_silence").await;
+    env.report(false).await;
+    let (id, bob): (_, Actor) = (env.open_incident().await.id, "console:bob".parse().unwrap());
+    let say = async |line: &str| {
+        let key = RequestId::new();
+        format!("{:?}", answer_line(&env.app, key, &bob, None, &key.to_string(), line, env.now).await)
+    };
+    let card = async || incident::incident(&env.app, id, false, env.now).await.unwrap().unwrap();
+    for lasts in ["2h", "1h"] {
+        say(&format!("silence {id} {lasts}")).await;
+    }
+    let silenced = card().await;
+    assert!(silenced.text.unwrap().starts_with("Silenced by bob until 2026-03-01 14:00"));
+    assert!(say("incidents").await.contains("silenced by bob"));
+    let end = silenced.buttons.iter().find(|button| button.label == "End silence").unwrap();
+    assert!(say(end.line.as_ref().unwrap()).await.contains("no longer silenced"));
+    assert!(say(end.line.as_ref().unwrap()).await.contains("is not silenced"));
+    assert!(card().await.buttons.iter().any(|button| button.id == "silence"));
+    env.reconcile().await;
+    assert_eq!(env.healings().await, 1, "the rule acts at once");
+}
+
+#[tokio::test]
 async fn a_rule_acts_when_the_silence_ends() {
     let mut env = Environment::new("healing_silence").await;
     env.report(false).await;

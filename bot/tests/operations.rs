@@ -148,6 +148,7 @@ async fn nobody_acts_as_somebody_else() {
     assert!(refused("ann@example.org", changed.clone(), signed.clone()).await.contains("cannot be changed"));
     let mut ended = signed.clone();
     ended["metadata"]["labels"] = json!({"petrel.dev/ended": "true"});
+    assert!(refused("ann@example.org", ended.clone(), Value::Null).await.contains("remove the label"));
     let mut unwatched = signed.clone();
     unwatched["metadata"]["finalizers"] = json!([]);
     for early in [ended.clone(), unwatched] {

@@ -103,7 +103,7 @@ async fn forged_silences_and_storms_are_ignored_and_forged_limits_call_for_a_per
     let change = HealingChange {
         brake: Some(brake(&incident, 1)),
         started: Some((id, begun.clone())),
-        silence: Some(Silence::new(id.0, matcher, since, hour, "bob", "").unwrap()),
+        silences: vec![Silence::new(id.0, matcher, since, hour, "bob", "").unwrap()],
         ..noted(&incident, "")
     };
     decide(&ledger, incident.id, Some(change)).await.unwrap();

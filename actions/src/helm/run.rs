@@ -294,12 +294,18 @@ async fn run(
         }
         never = proxy.serve(cluster, may, knows) => match never {},
     };
-    if status.map_err(failed)?.success() {
-        return Ok(printed);
+    match status.map_err(failed)?.code() {
+        Some(0) => Ok(printed),
+        code => Err(reason(code, &String::from_utf8_lossy(&complaints))),
     }
-    let complaints = String::from_utf8_lossy(&complaints);
-    let why = complaints.split_once("Error: ").map_or(&*complaints, |(_, why)| why).trim();
-    Err(format!("helm: {}", without_objects(why)))
+}
+
+/// Returns why `helm` has failed. Leaves out its warnings, which can quote stored values.
+fn reason(exit_code: Option<i32>, complaints: &str) -> String {
+    match format!("\n{complaints}").rsplit_once("\nError: ") {
+        Some((_, why)) if exit_code == Some(1) => format!("helm: {}", without_objects(why.trim())),
+        _ => "helm has crashed; the chart may need more than 1 GB of memory".into(),
+    }
 }
 
 /// Returns a short version of an error, without secrets.
@@ -320,6 +326,13 @@ async fn read(stream: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
 mod tests {
     use super::*;
     use crate::cluster::Clusters;
+
+    #[test]
+    fn people_see_no_warnings_of_helm() {
+        let warning = "warning: cannot overwrite table (map[note:Error: x password:a b c])\n";
+        assert_eq!(reason(Some(1), &format!("{warning}Error: no chart\n")), "helm: no chart");
+        assert!(reason(Some(2), &format!("{warning}fatal error: out of memory")).contains("has crashed"));
+    }
 
     #[tokio::test]
     async fn a_release_that_nobody_can_read_is_refused() {

@@ -65,6 +65,11 @@ pub async fn protect_secrets(
 /// Fails if an upgrade moves a stored secret to a field that diffs show, such as an image.
 /// `kept` is the result of [`protect_secrets`].
 pub fn check_copies(before: &Release, after: &Release, kept: &[String]) -> Result<(), String> {
+    // A value can stop counting as a secret, for example if the `name` next to it changes.
+    let hidden = kept_secrets(&after.config, &masked(&after.config), &Value::Null);
+    if kept.iter().any(|name| !hidden.contains(name)) {
+        return Err(write_again("a stored secret would no longer be hidden", kept));
+    }
     let secrets = Secrets::of([&before.config]);
     let visible = |release: &Release| -> BTreeSet<String> {
         let manifests = release.hooks.iter().map(|hook| &hook.manifest).chain([&release.manifest]);
@@ -129,6 +134,17 @@ mod tests {
         assert_eq!(check(json!({"data": {"login": "app hunter2"}})), Ok(()));
         assert!(check(json!({"spec": [{"image": "x hunter2"}]})).is_err());
         assert!(check(json!({"data": {"hunter2": ""}})).is_err());
+    }
+
+    #[test]
+    fn an_upgrade_cannot_uncover_a_stored_secret_by_changing_its_name() {
+        let release = |name: &str| Release {
+            config: json!({"env": {"name": name, "value": "hunter2"}}),
+            ..Release::default()
+        };
+        let check = |name| check_copies(&release("DB_PASSWORD"), &release(name), &["env.value".into()]);
+        assert_eq!(check("API_TOKEN"), Ok(()));
+        assert!(check("COLOUR").unwrap_err().contains("no longer be hidden"));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 /// Minimum length of a copy in bytes. Shorter secrets are often parts of other words.
 const MIN_SECRET_BYTES: usize = 6;
-/// Maximum number of cut copies from a request that are examined in one text.
+/// Limits the search for cut copies in one text, because a requester can create very many.
 const MAX_EXAMINED: usize = 20;
 
 /// Fields of Kubernetes' own kinds that can contain any text.
@@ -36,8 +36,16 @@ impl Secrets {
     /// Hides all copies of the secrets in a text, and everything that [`redact`] hides.
     /// Do not redact the text first, because that can cut a copy.
     pub fn hide(&self, text: &str) -> String {
-        let whole = self.cut_in(text).iter().fold(text.to_string(), |text, copy| text.replace(copy, HIDDEN));
-        self.replace(&redact(&whole), &mut |_| HIDDEN.into())
+        let mut text = text.to_string();
+        // Hiding one copy can change where the masks cut the next one.
+        for _ in 0..MAX_EXAMINED {
+            let cut = self.cut_in(&text);
+            if cut.is_empty() {
+                return self.replace(&redact(&text), &mut |_| HIDDEN.into());
+            }
+            text = cut.iter().fold(text.clone(), |text, copy| text.replace(copy, HIDDEN));
+        }
+        HIDDEN.into()
     }
 
     /// Replaces each copy of a secret by the result of `hidden`.

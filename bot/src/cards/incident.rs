@@ -10,10 +10,11 @@ use crate::{
     timeline::{self, Moment, TimelineSubject},
 };
 use actions::{objects::WORKLOADS, policy::Access};
+use heal::react::people::silence_of;
 use jiff::Timestamp;
 use ledger::{
     Helped, IncidentId, LedgerError, RequestFilter, Target,
-    incident::{Handling, Incident},
+    incident::{Handling, Incident, Silence},
 };
 
 /// Returns the card of an incident, below the card of its proposed or running fix. Returns `None`
@@ -49,6 +50,9 @@ pub async fn incident(
     card.fields.extend(objective::budgets(app, &objective::workload(&incident.group)));
     let picture = picture::of_incident(app, &incident, &handling).await;
     let mut card = Card { picture, ..with_past(card, &incident, [&before, &since], &helped) };
+    if let Some(silence) = silence_of(&incident.group, &app.ledger.silences(now).await?) {
+        show_silence(&mut card, id, silence);
+    }
     if !details {
         let [before, since] = [&before, &since].map(|all| all.iter().any(|moment| moment.is_release));
         card.buttons.splice(0..0, next_steps(app, &incident, &handling, before && !since));
@@ -60,6 +64,16 @@ pub async fn incident(
         Some(view) => below(card, request::with_picture(app, &view, now).await),
         None => card,
     }))
+}
+
+/// Says who has silenced an incident, and replaces the button that silences it.
+fn show_silence(card: &mut Card, id: IncidentId, silence: &Silence) {
+    let until = draw::time(silence.until);
+    let note = format!("Silenced by {} until {until}: no fixes, and nobody is called.", silence.by);
+    card.text = Some(card.text.take().map_or(note.clone(), |text| format!("{note} {text}")));
+    if let Some(button) = card.buttons.iter_mut().find(|button| button.id == "silence") {
+        *button = Button::command("end-silence", "End silence", format!("silence {id} --end"));
+    }
 }
 
 /// Returns buttons for the next step: the usual fixes if no rule is active, the logs, an

@@ -7,8 +7,8 @@ use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::guard::{self, Guard};
 use crate::app::App;
 use crate::cards::{self, Card, Table, Tone, draw};
-use heal::incident::{Brake, Handling, Incident};
-use heal::react::people::Intervention;
+use heal::incident::{Brake, Handling, Incident, Silence};
+use heal::react::people::{Intervention, silence_of};
 use jiff::SignedDuration;
 use ledger::{IncidentFilter, IncidentId, RequestId};
 
@@ -30,6 +30,7 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     }
     let header = ["id", "since", "severity", "cluster", "where", "what", "state"];
     let awaiting = app.awaiting_for(&caller.who, caller.now).await?;
+    let silences = app.ledger.silences(caller.now).await?;
     let links = found.iter().map(|(incident, _)| format!("/incidents/{}", incident.id));
     Ok(Reply::public(Card {
         text: match found.len() {
@@ -40,12 +41,16 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
         fields: blocked,
         footer: Some("`incident <ID>` shows details.".into()),
         guard: Guard::all(guards),
-        table: Table::new(&header, found.iter().map(|one| row(one, &awaiting)), links),
+        table: Table::new(&header, found.iter().map(|one| row(one, &awaiting, &silences)), links),
         ..Card::titled(Tone::Neutral, format!("Incidents ({})", found.len()))
     }))
 }
 
-fn row((incident, handling): &(Incident, Handling), awaiting: &[RequestId]) -> Vec<String> {
+fn row(
+    (incident, handling): &(Incident, Handling),
+    awaiting: &[RequestId],
+    silences: &[Silence],
+) -> Vec<String> {
     let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
     let state = match (&incident.end, &incident.taken, &handling.course) {
         (Some(end), ..) => draw::incident_end(end),
@@ -54,7 +59,8 @@ fn row((incident, handling): &(Incident, Handling), awaiting: &[RequestId]) -> V
             "needs approval".into()
         }
         (.., Some(course)) => format!("rule \"{}\"", course.rule),
-        _ => "open".into(),
+        _ => silence_of(&incident.group, silences)
+            .map_or("open".into(), |one| format!("silenced by {}", one.by)),
     };
     vec![
         incident.id.short(),
@@ -88,7 +94,11 @@ pub async fn silence(app: &App, caller: &Caller, line: &OwnLine) -> CommandResul
     let lasts = lasts.unwrap_or(SignedDuration::from_hours(1));
     let why = line.text(WHY).unwrap_or_default().to_string();
     let id = named(app, caller, line).await?;
-    Ok(intervene(app, &caller.actor, id, &Intervention::Silence { lasts, why }, caller.now).await?)
+    let intervention = match line.matches.get_flag("end") {
+        true => Intervention::EndSilence,
+        false => Intervention::Silence { lasts, why },
+    };
+    Ok(intervene(app, &caller.actor, id, &intervention, caller.now).await?)
 }
 
 pub async fn unblock(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {

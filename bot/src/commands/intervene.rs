@@ -10,7 +10,7 @@ use heal::react::people::{self, Intervened, Intervention};
 use jiff::Timestamp;
 use ledger::{Actor, IncidentId, LedgerError, Refusal};
 
-/// Takes an incident over, hands it back, or silences it.
+/// Takes an incident over, hands it back, silences it, or ends its silence.
 pub async fn intervene(
     app: &App,
     actor: &Actor,
@@ -20,7 +20,7 @@ pub async fn intervene(
 ) -> Result<Reply, LedgerError> {
     let action = match intervention {
         Intervention::TakeOver | Intervention::HandBack => IncidentAction::Take,
-        Intervention::Silence { .. } => IncidentAction::Silence,
+        Intervention::Silence { .. } | Intervention::EndSilence => IncidentAction::Silence,
     };
     let who = match allowed(app, actor, id, action, now).await? {
         Allowed::Yes(who, _) => who,
@@ -44,6 +44,7 @@ fn said(intervention: &Intervention, id: IncidentId) -> String {
         }
         Intervention::HandBack => format!("You handed back incident {id}. Rules handle it again."),
         Intervention::Silence { lasts, .. } => format!("Incident {id} is silenced for {lasts:#}."),
+        Intervention::EndSilence => format!("Incident {id} is no longer silenced."),
     }
 }
 

@@ -16,6 +16,8 @@ pub enum Intervention {
     HandBack,
     /// For some time, rules do not act on the target of the incident, and nobody is notified.
     Silence { lasts: SignedDuration, why: String },
+    /// The person ends all silences of the incident's target.
+    EndSilence,
 }
 
 /// The result of an [`Intervention`].
@@ -35,47 +37,61 @@ pub async fn intervene(
     now: Timestamp,
 ) -> Result<Intervened> {
     let none = since(&healer.rules.current(), Vec::new(), now);
-    let silence = Uuid::now_v7();
     let done = healer
         .ledger
-        .change_incident(id, &none, now, |state| {
-            match apply(state, actor, person, intervention, silence, now) {
-                Ok(change) => (Some(change), Intervened::Done),
-                Err(refusal) => (None, Intervened::Refused(refusal)),
-            }
+        .change_incident(id, &none, now, |state| match apply(state, actor, person, intervention, now) {
+            Ok(change) => (Some(change), Intervened::Done),
+            Err(refusal) => (None, Intervened::Refused(refusal)),
         })
         .await?;
     Ok(done.unwrap_or(Intervened::NotFound))
 }
 
 fn apply(
-    HealingState { incident, handling, .. }: HealingState,
+    HealingState { incident, handling, silences, .. }: HealingState,
     actor: &Actor,
     Person(person): &Person,
     intervention: &Intervention,
-    silence: Uuid,
     now: Timestamp,
 ) -> Result<HealingChange, IncidentRefusal> {
     let id = incident.id;
     let entry = |kind, body| HealingEntry { kind, actor: actor.to_string(), request: None, body };
     let by_person = json!({ "incident": id, "person": person });
-    let (incident, entry, silence) = match intervention {
-        Intervention::TakeOver => (incident.take(person, now)?, entry("incident.taken", by_person), None),
-        Intervention::HandBack => (incident.give_back()?, entry("incident.given_back", by_person), None),
+    let (incident, entry, silences) = match intervention {
+        Intervention::TakeOver => (incident.take(person, now)?, entry("incident.taken", by_person), vec![]),
+        Intervention::HandBack => (incident.give_back()?, entry("incident.given_back", by_person), vec![]),
         Intervention::Silence { lasts, why } => {
-            let silence = Silence::new(silence, matcher(&incident.group), now, *lasts, person, why)?;
+            let silence = Silence::new(Uuid::now_v7(), matcher(&incident.group), now, *lasts, person, why)?;
             let body = json!({ "incident": id, "silence": silence });
-            (incident, entry("incident.silenced", body), Some(silence))
+            (incident, entry("incident.silenced", body), vec![silence])
+        }
+        Intervention::EndSilence => {
+            let own = silences_of(&incident.group, &silences);
+            let ends: Vec<Silence> = own.map(|silence| silence.ended(Uuid::now_v7(), person)).collect();
+            if ends.is_empty() {
+                return Err(IncidentRefusal::NotSilenced);
+            }
+            (incident, entry("incident.silence_ended", by_person), ends)
         }
     };
     // Do not cancel a pending request. The rule ends when the request is finished.
     let waits_for = handling.course.as_ref().and(handling.request).map(|request| (request, None));
     Ok(HealingChange {
         waits_for,
-        silence,
+        silences,
         entries: vec![entry],
         ..HealingChange::new(incident, handling, now)
     })
+}
+
+/// Returns the silence of a target that lasts longest. Maintenance does not count.
+pub fn silence_of<'a>(group: &Group, silences: &'a [Silence]) -> Option<&'a Silence> {
+    silences_of(group, silences).max_by_key(|silence| silence.until)
+}
+
+fn silences_of<'a>(group: &Group, silences: &'a [Silence]) -> impl Iterator<Item = &'a Silence> + use<'a> {
+    let own = matcher(group);
+    silences.iter().filter(move |silence| silence.matcher == own)
 }
 
 /// Returns a matcher for all events about a target.

@@ -338,6 +338,7 @@ impl OwnCommand {
                             .default_value("1h")
                             .value_parser(duration)
                             .help("How long, such as 30m, 2h or 1d; at most 7 days"),
+                        flag("end", "End the silence now"),
                         why(),
                     ]
                 },

@@ -177,6 +177,7 @@ pub fn advice(words: &[Word]) -> Option<&'static str> {
             "An incident ends by itself when its alerts have resolved. `take ID` tells others that you \
              handle it, and `silence ID` mutes it for a while.",
         ),
+        "unsilence" | "unmute" => Some("`silence ID --end` ends the silence of an incident."),
         "delete" if !matches!(second, "pods" | "po") && joined("delete", second).is_none() => Some(
             "Petrel has no general `delete`. `delete-pod NAME` deletes a pod, and `scale deploy/NAME 0` \
              stops a workload.",

@@ -112,6 +112,11 @@ async fn created(app: &App, cluster: &str, request: &Value) -> Result<Value, Str
         return Err(app.gate.stranger(&actor).to_string());
     }
     let mut object = request["object"].clone();
+    if !object["metadata"]["labels"][ENDED].is_null() {
+        return Err(format!(
+            "this is a copy of an Operation that has ended; to run it again, remove the label {ENDED}"
+        ));
+    }
     object["metadata"]["namespace"] = request["namespace"].clone();
     object::sign(&mut object, cluster, user, app.ledger.keys())?;
     let add = |path: &str| json!({"op": "add", "path": path, "value": object.pointer(path)});
@@ -128,7 +133,7 @@ fn changed(request: &Value) -> Result<Value, String> {
     // Petrel needs both to notice a deletion, and to handle each object only once.
     let keeps_marks = match has_ended(old) {
         true => has_label(new) || !has_label(old),
-        false => has_label(new) == has_label(old) && has_finalizer(new) == has_finalizer(old),
+        false => (has_label(old) || !has_label(new)) && has_finalizer(new) == has_finalizer(old),
     };
     match new["spec"] == old["spec"] && signature(new) == signature(old) && keeps_marks {
         true => Ok(Value::Null),

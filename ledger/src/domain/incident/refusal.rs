@@ -13,6 +13,8 @@ pub enum IncidentRefusal {
     /// The silence would match all events, or would last too long.
     #[error("{0}")]
     Silence(&'static str),
+    #[error("the incident is not silenced; if its cluster is in maintenance, use `maintenance --end`")]
+    NotSilenced,
     #[error("the rule is not blocked for this target")]
     NotBlocked,
 }

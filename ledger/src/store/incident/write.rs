@@ -26,7 +26,8 @@ pub struct HealingChange {
     /// A healing that has started, with the id of its first request.
     pub started: Option<(RequestId, HealingAttempt)>,
     pub ended: Option<(RequestId, HealingResult, HealingAttempt)>,
-    pub silence: Option<Silence>,
+    /// New silences, or the ends of earlier ones.
+    pub silences: Vec<Silence>,
     pub entries: Vec<HealingEntry>,
     /// Messages for chat rooms: idempotency key, room and content.
     pub messages: Vec<(String, Place, Value)>,
@@ -42,7 +43,7 @@ impl HealingChange {
             brake: None,
             started: None,
             ended: None,
-            silence: None,
+            silences: Vec::new(),
             entries: Vec::new(),
             messages: Vec::new(),
         }
@@ -70,7 +71,7 @@ pub(super) async fn write_change(
     if let Some((id, result, attempt)) = &change.ended {
         end_attempt(tx, keys, id.0, *result, attempt, now).await?;
     }
-    if let Some(silence) = &change.silence {
+    for silence in &change.silences {
         write_silence(tx, keys, silence).await?;
     }
     for (key, place, card) in &change.messages {
