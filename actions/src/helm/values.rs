@@ -81,8 +81,8 @@ pub fn check_copies(before: &Release, after: &Release, kept: &[String]) -> Resul
     Err(write_again("the diff would show a stored secret", kept))
 }
 
-/// Returns true if values contain characters that mean something in templates or in YAML. If a chart
-/// prints such a value next to a secret, the value can move, split or decode the secret.
+/// Returns true if values contain characters that mean something in templates or in YAML. If a
+/// chart prints such a value next to a secret, the value can move, split or decode the secret.
 fn has_syntax(values: &Value) -> bool {
     let is_syntax = |c: char| c.is_control() || "{[!\\\"'\u{2028}\u{2029}".contains(c);
     match values {

@@ -97,7 +97,8 @@ async fn signed_since(conn: &mut PgConnection) -> Result<Timestamp> {
 
 impl Ledger {
     /// Adds a fault for each request whose signature is invalid or whose state does not match the
-    /// log. Does the same for votes, answers, runs and steps. Keeps one request in memory at a time.
+    /// log. Does the same for votes, answers, runs and steps.
+    /// Keeps one request in memory at a time.
     pub(super) async fn compare_rows(
         &self,
         snapshots: &SharedSnapshot,
