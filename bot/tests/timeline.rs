@@ -2,7 +2,7 @@
 //! an incident.
 
 use crate::browser::Browser;
-use crate::environment::{Environment, ROOM};
+use crate::environment::{Environment, POLICY, ROOM};
 use bot::cards::incident;
 use heal::intake::messages::{Messages, place_of};
 use jiff::{SignedDuration, Timestamp};
@@ -91,6 +91,30 @@ async fn buttons_on_the_page_of_an_incident_show_their_result() {
     assert!(logs.contains("data-notice") && logs.contains("checkout"), "{logs}");
     let restart = click("k1123456789", "restart").await;
     assert!(restart.contains(r#""location":"/requests/"#), "{restart}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_page_of_an_incident_asks_for_a_missing_reason_and_remembers_what_people_did() {
+    let config = format!("{ROOM}[console]\nperson = [{{ person = \"ann\", token_env = \"ann\" }}]\n");
+    let policy = POLICY.replace(r#"["restart"], decide"#, r#"["restart"], needs_why = true, decide"#);
+    let env = Environment::under(&policy, "incident_reason", &config).await;
+    let ann = Browser::sign_in(bot::serve::router(env.app.clone()), "ann").await;
+    let (id, csrf) = (env.incident().await, ann.csrf().await);
+    let click = async |key: &str, text: &str, why: &str| {
+        let own = [("csrf", csrf.as_str()), ("key", key), ("room", "ops"), ("in_place", "true")];
+        let mut fields = [&own[..], &[("text", text), ("why", why)]].concat();
+        fields.retain(|(_, value)| !value.is_empty());
+        ann.post("/say", &fields, "application/json").await.text
+    };
+    let restart = "restart deployment/checkout -n shop -c prod-eu";
+    let asked = click("k0123456789", restart, "").await;
+    assert!(asked.contains(r#"name=\"why\""#) && asked.contains("data-in-place"), "{asked}");
+    assert!(click("k1123456789", restart, "stale cache").await.contains(r#""location":"/requests/"#));
+
+    click("k2123456789", &format!("take {id}"), "").await;
+    click("k3123456789", &format!("take {id} --back"), "").await;
+    let page = ann.get(&format!("/incidents/{id}")).await.text;
+    assert!(page.contains("ann took over") && page.contains("ann handed it back"), "{page}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,6 +8,9 @@ use ledger::{Actor, HealingChange, HealingEntry, HealingState, IncidentId, Perso
 use serde_json::json;
 use uuid::Uuid;
 
+/// Maximum number of interventions that an incident remembers. The audit log has all.
+const MAX_INTERVENTIONS: usize = 50;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Intervention {
     /// The person takes over the incident. Rules no longer act on it.
@@ -48,7 +51,7 @@ pub async fn intervene(
 }
 
 fn apply(
-    HealingState { incident, handling, silences, .. }: HealingState,
+    HealingState { incident, mut handling, silences, .. }: HealingState,
     actor: &Actor,
     Person(person): &Person,
     intervention: &Intervention,
@@ -74,6 +77,14 @@ fn apply(
             (incident, entry("incident.silence_ended", by_person), ends)
         }
     };
+    let did = match intervention {
+        Intervention::TakeOver => "took over".into(),
+        Intervention::HandBack => "handed it back".into(),
+        Intervention::Silence { lasts, .. } => format!("silenced it for {lasts:#}"),
+        Intervention::EndSilence => "ended the silence".into(),
+    };
+    handling.interventions.drain(..handling.interventions.len().saturating_sub(MAX_INTERVENTIONS - 1));
+    handling.interventions.push((now, format!("{person} {did}")));
     // Do not cancel a pending request. The rule ends when the request is finished.
     let waits_for = handling.course.as_ref().and(handling.request).map(|request| (request, None));
     Ok(HealingChange {

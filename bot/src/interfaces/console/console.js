@@ -99,6 +99,7 @@
       if (said?.location) location.assign(said.location);
       if (said) {
         tell(said.notice ? [parse(said.notice)] : []);
+        find(`[id="${CSS.escape(card.id)}"] [data-notices] input[name=why]`)?.focus();
         if (!said.notice) form.closest("details")?.removeAttribute("open");
       }
       nextKey(form); // The server must not treat the next click as a repetition.

@@ -16,7 +16,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Redirect, Response};
 use heal::event::Event;
-use heal::incident::{Alert, Incident};
+use heal::incident::{Alert, Handling, Incident};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{IncidentFilter, IncidentId, LedgerError, RequestView};
 use maud::{Markup, html};
@@ -169,6 +169,7 @@ pub(super) async fn one(
 pub(super) struct IncidentData {
     card: Card,
     incident: Incident,
+    handling: Handling,
     alerts: Vec<(Alert, Event)>,
     asked: Vec<RequestView>,
     /// The last answer of a language model that the reader may see.
@@ -184,7 +185,7 @@ pub(super) async fn read(
     now: Timestamp,
 ) -> Result<Option<IncidentData>, LedgerError> {
     let who = viewer.who();
-    let Some((incident, _)) = app.incident_for(&who, id, now).await? else { return Ok(None) };
+    let Some((incident, handling)) = app.incident_for(&who, id, now).await? else { return Ok(None) };
     let card = cards::incident::incident(app, id, false, now).await?;
     let Some(card) = card.and_then(|card| app.card_for(&who, card, now)) else { return Ok(None) };
     let alerts = app.ledger.alerts(id).await?;
@@ -201,19 +202,19 @@ pub(super) async fn read(
     };
     let mut answers = answers.filter_map(|answer| serde_json::from_value(answer).ok()).filter(is_for_reader);
     let answer = answers.find_map(|answer| app.card_for(&who, answer, now));
-    Ok(Some(IncidentData { card, incident, alerts, asked, answer }))
+    Ok(Some(IncidentData { card, incident, handling, alerts, asked, answer }))
 }
 
 /// Draws the part of the page that live updates replace.
 pub(super) fn live(app: &App, viewer: &Viewer, shown: &IncidentData) -> Markup {
-    let IncidentData { card: drawn, incident, alerts, asked, answer } = shown;
+    let IncidentData { card: drawn, incident, handling, alerts, asked, answer } = shown;
     let (drawn, room) = card_with_room(app, viewer, drawn.clone(), None);
     let clicks = Clicks { csrf: viewer.csrf.clone(), room, from: "incident" };
     html! {
         div id="live" data-live {
             (card(&drawn, &clicks, None))
             @if let Some(answer) = answer { (card(answer, &clicks, None)) }
-            (drawn::incident(incident, alerts, asked))
+            (drawn::incident(incident, handling, alerts, asked))
         }
     }
 }

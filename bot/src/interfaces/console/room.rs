@@ -1,6 +1,6 @@
 //! The page of a chat room, with its commands and buttons.
 
-use super::draw::card::{Clicks, notice};
+use super::draw::card::{Clicks, commands, notice};
 use super::draw::message;
 use super::draw::message::RoomReader;
 use super::draw::room::RoomPage;
@@ -23,7 +23,7 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use jiff::Timestamp;
 use ledger::{Arrival, ChatEvent, Inbound, Notice, Place, RequestId, RoomMessage};
-use maud::Markup;
+use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -234,7 +234,9 @@ async fn answer_in_place(
     sent: &str,
     text: &str,
 ) -> Result<Value, ErrorPage> {
-    let shown = |card: &Card| json!({ "notice": notice(card).into_string() });
+    let clicks = Clicks { csrf: viewer.csrf.clone(), room: place.room().into(), from: "incident" };
+    // The answer can have buttons of its own, for example with a field for a missing reason.
+    let shown = |card: &Card| json!({ "notice": html! { div.answer { (notice(card)) (commands(card, &clicks)) } }.into_string() });
     let opened = |id: RequestId| json!({ "location": format!("/requests/{id}") });
     let now = Timestamp::now();
     if queries().iter().any(|query| text.split(' ').next() == Some(query.name())) {

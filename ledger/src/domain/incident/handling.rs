@@ -27,6 +27,9 @@ pub struct Handling {
     pub seen: Option<Seen>,
     /// The summary and links of the event, which the card shows.
     pub evidence: Vec<Evidence>,
+    /// What people did with the incident and when, oldest first: `ann took over`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub interventions: Vec<(Timestamp, String)>,
 }
 
 /// Evidence from the cluster and its metrics, collected soon after the incident opened.

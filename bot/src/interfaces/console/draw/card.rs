@@ -147,10 +147,10 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
     }
 }
 
-/// Draws the buttons that send a command.
+/// Draws the buttons of a private answer that send a command.
 pub fn commands(card: &Card, clicks: &Clicks) -> Markup {
     let lines = card.buttons.iter().filter_map(|button| Some((button, button.line.as_deref()?)));
-    html! { @for (button, line) in lines { (command(button, line, clicks, false)) } }
+    html! { @for (button, line) in lines { (command(button, line, clicks, clicks.from != "room")) } }
 }
 
 /// Draws a button that sends a command. With `in_place`, the script shows the answer on the card.

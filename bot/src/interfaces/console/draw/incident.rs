@@ -38,12 +38,17 @@ pub fn row(incident: &Incident, handling: &Handling, production: bool, awaiting:
 }
 
 /// Draws the timeline, the fixes and the active alerts.
-pub fn incident(incident: &Incident, alerts: &[(Alert, Event)], asked: &[RequestView]) -> Markup {
+pub fn incident(
+    incident: &Incident,
+    handling: &Handling,
+    alerts: &[(Alert, Event)],
+    asked: &[RequestView],
+) -> Markup {
     html! {
         section aria-labelledby="timeline" {
             h2 id="timeline" { "Timeline" }
             ol.timeline {
-                @for moment in timeline(incident, asked) {
+                @for moment in timeline(incident, handling, asked) {
                     li class={ "tone-" (moment.tone) } {
                         (time(moment.at)) " " span { (visible::line(&moment.text)) }
                         @if let Some(after) = &moment.after { span.small { " " (after) } }
@@ -108,7 +113,7 @@ struct IncidentMoment {
     after: Option<String>,
 }
 
-fn timeline(incident: &Incident, asked: &[RequestView]) -> Vec<IncidentMoment> {
+fn timeline(incident: &Incident, handling: &Handling, asked: &[RequestView]) -> Vec<IncidentMoment> {
     let needs_approval = |id: RequestId| {
         asked.iter().any(|view| view.request.id == id && view.request.state == RequestState::Awaiting)
     };
@@ -132,8 +137,8 @@ fn timeline(incident: &Incident, asked: &[RequestView]) -> Vec<IncidentMoment> {
     }
     add(times.approved, "good", approved(times.approved, asked));
     add(times.acted, "working", "Fix started".into());
-    if let Some((by, at)) = &incident.taken {
-        add(Some(*at), "neutral", format!("{by} took over"));
+    for (at, text) in &handling.interventions {
+        add(Some(*at), "neutral", text.clone());
     }
     let end = incident.end.as_ref().map_or("Resolved".into(), draw::incident_end);
     add(times.recovered, "good", end);
