@@ -53,7 +53,9 @@ pub async fn measure(only: Option<&String>) -> Result<()> {
 
 /// Starts a replica with these rules and a high rate limit for alerts.
 async fn environment(rules: &str, clusters: usize) -> Result<Environment> {
-    let mut config = hook::CONFIG.replace("cluster = \"test\"", "cluster = \"test\"\nper_minute = 1000000");
+    let names: Vec<String> = (0..clusters).map(|n| format!("c{n}")).chain(["test".into()]).collect();
+    let intake = format!("clusters = {names:?}\nper_minute = 1000000");
+    let mut config = hook::CONFIG.replace("clusters = [\"test\"]", &intake);
     let plain = Environment::for_figures().await?;
     for n in 0..clusters {
         let kubeconfig = plain.cluster.kubeconfig.display();
