@@ -133,7 +133,7 @@ pub(crate) fn bind(
     set(&mut new, &["spec", "nodeName"], json!(node));
     object::remove(&mut new, &["metadata", "resourceVersion"]);
     let object = store.replace(&target.resource, &pod, new, writer)?;
-    debug_assert_eq!(at(&object, &["spec", "nodeName"]), node);
+    assert_eq!(at(&object, &["spec", "nodeName"]), node);
     Ok(Done {
         code: 201,
         value: json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}),

@@ -289,7 +289,7 @@ async fn random_kills_under_load_repeat_no_effect_and_lose_nothing() {
         env.replicas[index].process.kill().await;
         let fresh = env.spawn().expect("a new replica");
         let replica = env.replicas.pop().expect("the new replica");
-        debug_assert_eq!(fresh, env.replicas.len());
+        assert_eq!(fresh, env.replicas.len());
         replica.ready().await;
         bases.lock().unwrap()[n % replicas] = replica.base.clone();
         env.replicas[index] = replica;
