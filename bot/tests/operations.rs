@@ -15,6 +15,7 @@ use bot::{
 use http_body_util::BodyExt;
 use jiff::Timestamp;
 use ledger::{Decided, ObjectRef, RequestFilter, RequestState, Verdict, testing::eventually};
+use secrecy::ExposeSecret;
 use serde_json::{Value, json};
 use std::time::Instant;
 use tower::ServiceExt;
@@ -58,7 +59,7 @@ impl Cluster {
         let review = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": {
             "uid": "7", "operation": operation, "namespace": "shop", "userInfo": {"username": user},
             "object": object, "oldObject": old}});
-        let answer = self.call(&token("OPERATIONS"), "admit", &review).await.unwrap();
+        let answer = self.call(&self.token_of("prod-eu"), "admit", &review).await.unwrap();
         let response = &answer["response"];
         assert_eq!(response["uid"], "7");
         if response["allowed"] != true {
@@ -72,6 +73,10 @@ impl Cluster {
             admitted.pointer_mut(parent).unwrap()[field] = change["value"].clone();
         }
         Ok(admitted)
+    }
+
+    fn token_of(&self, cluster: &str) -> String {
+        self.0.app.config.operations.as_ref().unwrap().token_of(cluster).expose_secret().into()
     }
 
     async fn call(&self, token: &str, path: &str, review: impl ToString) -> Result<Value, StatusCode> {
@@ -159,6 +164,9 @@ async fn nobody_acts_as_somebody_else() {
     // Petrel refuses a wrong token before it parses the body.
     let stranger = cluster.call("wrong-token-0123456789", "admit", "x".repeat(5 << 20)).await;
     assert_eq!(stranger, Err(StatusCode::NOT_FOUND));
+    for other in [cluster.token_of("staging"), token("OPERATIONS")] {
+        assert_eq!(cluster.call(&other, "admit", "{}").await, Err(StatusCode::NOT_FOUND));
+    }
 
     // Store an object without a signature, as if the webhook had been missing.
     cluster.0.apply(forged);

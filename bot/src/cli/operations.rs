@@ -36,7 +36,8 @@ impl OperationsArgs {
         // Load the runbooks, because the schema contains their parameters.
         RulesHandle::install_runbooks(config.heal.rules)?;
         let ca = std::fs::read(&self.ca).with_context(|| format!("cannot read {}", self.ca.display()))?;
-        let token = operations.token.expose_secret();
+        let token = operations.token_of(&self.cluster);
+        let token = token.expose_secret();
         let url = format!("{}/{}/{token}", self.url.trim_end_matches('/'), self.cluster);
         print(&manifest::at(&url, &BASE64_STANDARD.encode(ca)))
     }

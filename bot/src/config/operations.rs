@@ -5,6 +5,7 @@ use super::secret::Sources;
 use super::value::{TOKEN_CHARS, address};
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
+use sha2::{Digest, Sha256};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -14,8 +15,17 @@ pub struct Operations {
     /// The clusters whose `Operation` objects Petrel executes.
     pub clusters: Vec<String>,
     pub tls: TlsFiles,
-    /// A secret part of the webhooks' URL, so that only API servers can call them.
-    pub token: SecretString,
+    /// The secret from which Petrel derives the token of each cluster.
+    token: SecretString,
+}
+
+impl Operations {
+    /// Returns the secret part of a cluster's webhook URL. Each cluster has its own, so that its
+    /// administrators cannot speak for another cluster. The Helm chart computes the same value.
+    pub fn token_of(&self, cluster: &str) -> SecretString {
+        let digest = Sha256::digest(format!("{cluster}/{}", self.token.expose_secret()));
+        hex::encode(&digest[..16]).into()
+    }
 }
 
 #[derive(Deserialize)]
@@ -67,7 +77,9 @@ mod tests {
                 .unwrap()
                 .resolve(&["prod".into()], Sources::of("/etc/petrel", &env))
         };
-        assert!(read("prod", "0123456789abcdef").is_ok());
+        // The chart computes the same: `printf prod/0123456789abcdef | sha256sum`.
+        let token = read("prod", "0123456789abcdef").unwrap().token_of("prod");
+        assert_eq!(token.expose_secret(), "03f323b8dec0251baa3d5f986c9a6473");
         assert!(read("dev", "0123456789abcdef").unwrap_err().contains("no [[cluster]] named dev"));
         assert!(read("prod", "0123456789abcd/f").unwrap_err().contains("openssl rand -hex 16"));
     }

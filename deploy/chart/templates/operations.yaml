@@ -6,8 +6,7 @@
 {{- $made := genSelfSignedCert $host nil (list $host) 3650 }}
 {{- $files = dict "operations.crt" ($made.Cert | b64enc) "operations.key" ($made.Key | b64enc) }}
 {{- end }}
-{{- /* The token is a part of the webhooks' paths, which Kubernetes allows only in lower case. */ -}}
-{{- $token := get $files "operations.token" | b64dec | default (randAlphaNum 32) | lower }}
+{{- $token := get $files "operations.token" | b64dec | default (randAlphaNum 32) }}
 {{- $_ := set $files "operations.token" ($token | b64enc) }}
 apiVersion: v1
 kind: Secret
@@ -25,6 +24,8 @@ spec:
   selector: {{- include "petrel.selector" . | nindent 4 }}
   ports: [{name: https, port: 443, targetPort: 9443}]
 ---
-{{- $path := printf "%s/%s" (include "petrel.own-cluster" .) $token }}
+{{- $cluster := include "petrel.own-cluster" . }}
+{{- /* Petrel derives the token of a cluster in the same way. */}}
+{{- $path := printf "%s/%s" $cluster (printf "%s/%s" $cluster $token | sha256sum | trunc 32) }}
 {{ .Files.Get "files/crd.yaml" | replace "CABUNDLE" (get $files "operations.crt") | replace "NAMESPACE" .Release.Namespace | replace "SERVICE" $name | replace "/PATH/" (printf "/%s/" $path) }}
 {{- end }}

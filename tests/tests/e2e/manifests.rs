@@ -3,6 +3,7 @@
 use crate::helm::{Helm, documents};
 use actions::policy::{Policy, RequestFacts};
 use actions::rights::NeededRights;
+use base64::{Engine, prelude::BASE64_STANDARD};
 use jiff::Timestamp;
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
@@ -18,6 +19,7 @@ use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use ledger::{Activity, Actor, Ask, Target};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use std::{collections::BTreeMap, fs, path::Path};
 use tests::cluster::Cluster;
 
@@ -308,12 +310,16 @@ fn the_agents_of_log_patrol_have_their_own_namespace_and_the_token_of_their_inta
 }
 
 #[test]
-fn kubernetes_accepts_the_paths_of_the_webhooks() {
+fn the_paths_of_the_webhooks_contain_the_token_of_their_cluster() {
     let Some(helm) = Helm::find() else { return };
     let objects = helm.render("{operations: {enabled: true}}");
     let path = "/spec/conversion/webhook/clientConfig/service/path";
     let path = objects.iter().find_map(|object| object.pointer(path)?.as_str()).expect("a path");
-    assert_eq!(path, path.to_lowercase(), "each part must be a name as in DNS");
+    let secret = objects.iter().find_map(|object| object["data"]["operations.token"].as_str());
+    let secret = String::from_utf8(BASE64_STANDARD.decode(secret.expect("a secret")).unwrap()).unwrap();
+    let cluster = path.split('/').nth(1).expect("a cluster");
+    let token = hex::encode(&Sha256::digest(format!("{cluster}/{secret}"))[..16]);
+    assert_eq!(path, format!("/{cluster}/{token}/convert"));
 }
 
 #[test]

@@ -66,7 +66,8 @@ pub fn router(app: &App, config: &Operations) -> Router {
 impl WebhookServer {
     /// Reads a call after checking the token in its URL. API servers send no other credentials.
     async fn read(&self, cluster: &String, token: &str, call: Request) -> Result<Value, StatusCode> {
-        let is_known = bearer::is_same(token, &self.config.token) && self.config.clusters.contains(cluster);
+        let is_known =
+            bearer::is_same(token, &self.config.token_of(cluster)) && self.config.clusters.contains(cluster);
         if !is_known {
             return Err(StatusCode::NOT_FOUND);
         }
