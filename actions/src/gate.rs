@@ -21,7 +21,7 @@ use crate::{catalogue, cluster, gitops, identity, trace};
 use jiff::Timestamp;
 use ledger::{
     Activity, Actor, Ask, Decision, Ledger, LedgerError, Person, Place, Plan, Refusal, Related, Request,
-    RequestId, Shown, Stored,
+    RequestFilter, RequestId, RequestState, Shown, Stored,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -46,7 +46,8 @@ pub enum Submitted {
     /// A request. Its state can be refused, awaiting, approved or planned.
     Request {
         request: Box<Request>,
-        /// `false` if the idempotency key was used before. `request` is then the earlier request.
+        /// `false` if `request` is an earlier request: the idempotency key was used before, or a
+        /// command in a room repeats a request that waits for approval.
         fresh: bool,
     },
     /// No plan is possible, for example because the target does not exist. The text is for people.
@@ -179,6 +180,13 @@ impl Gate {
         {
             decision = Decision::Refuse { rule: COMPLIANCE.into(), reason };
         }
+        let is_typed = matches!(related, Related::Line(_)) && ask.place.is_some();
+        if is_typed
+            && ask.parameters == with_files
+            && let Some(request) = self.same_awaiting(&ask, &shown, &decision, now).await?
+        {
+            return Ok(Submitted::Request { request: Box::new(request), fresh: false });
+        }
         loop {
             let request =
                 Request::new(id, ask.clone(), shown.clone(), decision, policy.version().to_string(), now);
@@ -203,6 +211,35 @@ impl Gate {
                 }
             }
         }
+    }
+
+    /// Finds a request for the same change that waits for the same approvals.
+    async fn same_awaiting(
+        &self,
+        ask: &Ask,
+        shown: &Shown,
+        decision: &Decision,
+        now: Timestamp,
+    ) -> Result<Option<Request>, LedgerError> {
+        if ask.dry_run || !matches!(decision, Decision::Needs { .. }) {
+            return Ok(None);
+        }
+        let filter = RequestFilter {
+            states: vec![RequestState::Awaiting],
+            targets: vec![shown.plan.target.key()],
+            action: Some(ask.action.clone()),
+            limit: 20,
+            ..RequestFilter::default()
+        };
+        let is_same = |earlier: &Request| {
+            earlier.expires_at.is_some_and(|at| at > now)
+                && earlier.decision == *decision
+                && earlier.plan.summary == shown.plan.summary
+                && earlier.ask.parameters == ask.parameters
+                && earlier.ask.not_before == ask.not_before
+                && earlier.ask.break_glass == ask.break_glass
+        };
+        Ok(self.ledger.requests(&filter).await?.into_iter().find(is_same))
     }
 
     /// Returns true if planning this request again gives the same plan. Writes nothing.

@@ -32,6 +32,8 @@ const BEFORE: SignedDuration = SignedDuration::from_hours(1);
 const MAX_MESSAGES: usize = 10;
 /// Maximum number of changes on an incident's card, both before and since its start.
 const MAX_ON_CARD: usize = 3;
+/// Maximum number of requests that Petrel searches for the manual fixes of an incident.
+const MAX_MANUAL_FIXES: u32 = 20;
 /// Maximum length of an event's message in characters.
 const MAX_MESSAGE_CHARS: usize = 160;
 /// The states of requests that have changed something, or may still do so.
@@ -206,6 +208,31 @@ pub async fn changes_around_incident(
     before.truncate(MAX_ON_CARD);
     since.truncate(MAX_ON_CARD);
     Ok((before, since))
+}
+
+/// Returns the requests for the object of an incident while it was open, newest first. Omits fixes
+/// by rules, drills, dry runs and refused requests.
+pub async fn manual_fixes(ledger: &Ledger, incident: &Incident) -> Result<Vec<Request>, LedgerError> {
+    let subject = TimelineSubject::of_incident(&incident.group);
+    let Some((subject, (kind, name))) = subject.as_ref().and_then(|one| Some((one, one.object.as_ref()?)))
+    else {
+        return Ok(Vec::new());
+    };
+    let not_run = [RequestState::Denied, RequestState::Expired, RequestState::Cancelled];
+    let filter = RequestFilter {
+        states: [SHOWN_STATES, &not_run].concat(),
+        targets: vec![subject.target(kind, name).key()],
+        before: incident.ended_at(),
+        limit: MAX_MANUAL_FIXES,
+        ..RequestFilter::default()
+    };
+    let mut requests = ledger.requests(&filter).await?;
+    requests.retain(|request| {
+        request.created_at >= incident.times.began
+            && request.plan.fault().is_none()
+            && incident.healings.iter().all(|healing| healing.request != request.id)
+    });
+    Ok(requests)
 }
 
 /// The ConfigMaps and nodes that a workload depends on.

@@ -210,12 +210,19 @@ impl Environment {
 
     /// Reports an alert about the Deployment `checkout`. Returns its incident.
     pub async fn incident(&self) -> IncidentId {
-        let (now, ledger) = (Timestamp::now(), &self.app.ledger);
+        self.report_sick("firing").await;
+        let ledger = &self.app.ledger;
+        eventually("the incident", async || Some(ledger.incidents(true, 1).await.unwrap().pop()?.0.id)).await
+    }
+
+    /// Reports the alert of [`Self::incident`] as `firing` or `resolved`.
+    pub async fn report_sick(&self, status: &str) {
+        let now = Timestamp::now();
         let labels =
             json!({"alertname": "Sick", "namespace": "shop", "deployment": "checkout", "cluster": "prod-eu"});
-        let alert = json!({"status": "firing", "startsAt": now, "labels": labels});
+        let end = (status == "resolved").then_some(now);
+        let alert = json!({"status": status, "startsAt": now, "endsAt": end, "labels": labels});
         report(&self.app, json!([alert]), now).await;
-        eventually("the incident", async || Some(ledger.incidents(true, 1).await.unwrap().pop()?.0.id)).await
     }
 
     /// Returns the reply to a command in the room `ops` without delivering cards.

@@ -118,6 +118,38 @@ async fn the_page_of_an_incident_asks_for_a_missing_reason_and_remembers_what_pe
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_incident_shows_a_manual_fix_from_its_request_to_its_result() {
+    let config = format!("{ROOM}[console]\nperson = [{{ person = \"ann\", token_env = \"ann\" }}]\n");
+    let env = Environment::with("incident_manual_fix", &config).await;
+    let ann = Browser::sign_in(bot::serve::router(env.app.clone()), "ann").await;
+    let id = env.incident().await;
+    let page = async || ann.get(&format!("/incidents/{id}")).await.text;
+    assert_eq!(env.post("ann", "scale deploy/checkout +1").await, None);
+    let fix = env.titled("ops", "ann", "Scale").await;
+    let waiting = page().await;
+    assert!(waiting.contains(&format!(r#"id="r-{}""#, fix.request.unwrap())), "{waiting}");
+
+    let again = env.post("cat", "scale deploy/checkout +1").await;
+    assert!(again.is_some_and(|answer| answer.contains("already requested")));
+    assert_eq!(env.records("request.submitted").await.len(), 1);
+
+    assert_eq!(env.click("bob", "approve", &fix).await, None);
+    env.result("ops").await;
+    env.report_sick("resolved").await;
+    let card = eventually("the end of the incident", async || {
+        let card = incident::incident(&env.app, id, false, Timestamp::now()).await.unwrap();
+        card.filter(|card| card.finished)
+    })
+    .await;
+    let (_, named) = card.fields.iter().find(|(label, _)| label == "Fix").expect("a fix");
+    assert!(named.contains("requested by ann, approved by bob"), "{named}");
+    let ended = page().await;
+    for line in ["ann requested: Scale", "bob approved: Scale", "Succeeded: Scale"] {
+        assert!(ended.contains(line), "{line}: {ended}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn people_see_who_can_approve_a_change_and_who_did() {
     let env = Environment::with("timeline_approvers", ROOM).await;
     let card = env.ask("scale deploy/checkout +1").await;

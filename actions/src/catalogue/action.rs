@@ -31,6 +31,12 @@ pub trait Action: Send + Sync {
         vec![target.clone()]
     }
 
+    /// Returns true if the request means "go back one step".
+    /// After another change, this would mean a different state, so Petrel does not plan it again.
+    fn goes_back(&self, _parameters: &Value) -> bool {
+        false
+    }
+
     /// Returns a plan with all steps of the action.
     /// Planning only reads, and tries changes as server-side dry runs.
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>>;

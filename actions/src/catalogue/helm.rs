@@ -119,6 +119,10 @@ impl Action for Helm {
         Ok(())
     }
 
+    fn goes_back(&self, parameters: &Value) -> bool {
+        self.0 == HelmCommand::Rollback && parameters["to"].is_null()
+    }
+
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
         Box::pin(plan(context, self.0))
     }

@@ -33,6 +33,10 @@ impl Action for Rollback {
         &DEFINITION
     }
 
+    fn goes_back(&self, parameters: &Value) -> bool {
+        parameters["to"].is_null()
+    }
+
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
         Box::pin(retry_on_conflict(move || plan(context)))
     }
@@ -133,9 +137,11 @@ fn choose<'a>(
     let known =
         || revisions.iter().map(|revision| revision.number.to_string()).collect::<Vec<_>>().join(", ");
     match to {
+        // A rollback gives a revision a new number. Accept its first number too.
         Some(to) => revisions
             .iter()
             .find(|revision| revision.number == to)
+            .or_else(|| revisions.iter().find(|revision| revision.first == to))
             .ok_or_else(|| format!("there is no revision {to}; there are {}", known())),
         None => {
             let now = revisions

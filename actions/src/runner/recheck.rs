@@ -9,7 +9,7 @@ use crate::runner::hold::{Exit, Result};
 use crate::runner::{effect, messages};
 use crate::{catalogue, gate, gitops, helm, identity};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Activity, Decision, Ended, Phase, Plan, Replan, Replanned, Request, Step, StepState};
+use ledger::{Activity, Decision, Ended, Phase, Plan, Replan, Replanned, Request, Step, StepState, Target};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -68,6 +68,9 @@ impl Attempt<'_> {
                 }
                 Err(PlanError::Cluster(error)) if is_transient(&error) => error.to_string(),
                 Err(PlanError::Busy(why)) => why,
+                Err(PlanError::Nothing(why)) => {
+                    return Err(Exit::Ended(Ended::Cancelled(format!("no longer needed: {why}"))));
+                }
                 Err(error) => {
                     return Err(never(
                         &format!("the plan is no longer valid: {error}"),
@@ -161,6 +164,13 @@ impl Attempt<'_> {
         let mut anew = action.plan(context).await?;
         if anew.has_digest(&request.digest, self.runner.ledger.keys()) {
             return Ok(Recheck::Holds(seen));
+        }
+        // Otherwise the second of two rollbacks would return to the broken release.
+        if action.goes_back(&plan.parameters) && anew.steps != plan.steps {
+            let Target { kind, name, .. } = &plan.target;
+            return Err(PlanError::Nothing(format!(
+                "another rollback or release has already changed {kind} {name}"
+            )));
         }
         gitops::warn(context.cluster, &mut anew).await;
         Ok(Recheck::Differs(Box::new(anew)))

@@ -131,6 +131,26 @@ async fn if_the_plan_would_differ_and_is_allowed_the_new_plan_runs() {
 }
 
 #[tokio::test]
+async fn the_second_of_two_rollbacks_does_not_return_to_the_broken_release() {
+    let env = Environment::new("runner_two_rollbacks").await;
+    env.deployment("checkout", 2).await;
+    let good = env.image("checkout");
+    let runner = env.runner("w1").await;
+    env.ends(env.ask("set-image deploy/checkout app=shop/app:2").await, RequestState::Succeeded).await;
+    runner.stop().await;
+    let first = env.ask("rollback deploy/checkout").await;
+    let second = env.ask("rollback deploy/checkout").await;
+    let by_number = env.ask("rollback deploy/checkout --to 1").await;
+    let _runner = env.runner("w2").await;
+    env.ends(first, RequestState::Succeeded).await;
+    for late in [second, by_number] {
+        let note = env.ends(late, RequestState::Cancelled).await;
+        assert!(note.starts_with("no longer needed: "), "{note}");
+    }
+    assert_eq!(env.image("checkout"), good);
+}
+
+#[tokio::test]
 async fn a_new_label_does_not_need_a_new_approval() {
     let env = Environment::new("runner_label").await;
     env.deployment("checkout", 2).await;

@@ -13,8 +13,8 @@ use actions::{objects::WORKLOADS, policy::Access};
 use heal::react::people::silence_of;
 use jiff::Timestamp;
 use ledger::{
-    Helped, IncidentId, LedgerError, RequestFilter, Target,
-    incident::{Handling, Incident, Silence},
+    Helped, IncidentId, LedgerError, RequestFilter, RequestId, RequestState, RequestView, Target,
+    incident::{End, Handling, Incident, Silence},
 };
 
 /// Returns the card of an incident, below the card of its proposed or running fix. Returns `None`
@@ -28,7 +28,8 @@ pub async fn incident(
 ) -> Result<Option<Card>, LedgerError> {
     let Some((incident, handling)) = app.ledger.incident(id).await? else { return Ok(None) };
     let alerts = app.ledger.alerts(id).await?;
-    let request = match handling.request {
+    let by_hand = resolved_by_hand(app, &incident).await?;
+    let request = match by_hand.or(handling.request) {
         Some(request) => app.ledger.view(request).await?,
         None => None,
     };
@@ -60,10 +61,21 @@ pub async fn incident(
         card.buttons
             .extend(first.map(|(fix, target)| last_fix(fix, other_object(&incident, target.as_ref()))));
     }
-    Ok(Some(match request.filter(|view| !details && !view.request.state.is_final()) {
+    let is_open = |view: &RequestView| by_hand.is_none() && !view.request.state.is_final();
+    Ok(Some(match request.filter(|view| !details && is_open(view)) {
         Some(view) => below(card, request::with_picture(app, &view, now).await),
         None => card,
     }))
+}
+
+/// Returns the last manual change of an incident that has ended without the fix of a rule.
+async fn resolved_by_hand(app: &App, incident: &Incident) -> Result<Option<RequestId>, LedgerError> {
+    if matches!(incident.end, None | Some(End::Healed { .. })) {
+        return Ok(None);
+    }
+    let in_effect = [RequestState::Running, RequestState::Verifying, RequestState::Succeeded];
+    let fixes = timeline::manual_fixes(&app.ledger, incident).await?;
+    Ok(fixes.iter().find(|fix| in_effect.contains(&fix.state)).map(|fix| fix.id))
 }
 
 /// Says who has silenced an incident, and replaces the button that silences it.
@@ -212,7 +224,6 @@ mod tests {
     use crate::{access::Guard, cards::Tone};
     use actions::policy::Scope;
     use jiff::SignedDuration;
-    use ledger::RequestId;
     use serde_json::json;
 
     #[test]

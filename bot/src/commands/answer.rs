@@ -16,7 +16,7 @@ use super::{
 use crate::{
     access::Guard,
     app::App,
-    cards::{Card, Tone, draw, picture},
+    cards::{Button, Card, Tone, draw, picture},
 };
 use actions::{
     cluster::ClusterError, gate::Submitted, identity, policy::Access, query::QueryError, secret::hide_typed,
@@ -205,7 +205,18 @@ async fn submit_change(
         return Ok(Reply::private_error(Card::titled(Tone::Bad, why)));
     }
     match app.gate.submit(ask, &Related::Line(id), caller.now).await? {
-        Submitted::Request { request, .. } => Ok(Reply::Request(request)),
+        Submitted::Request { request, .. } if request.ask.key == caller.key => Ok(Reply::Request(request)),
+        Submitted::Request { request, .. } => {
+            let id = request.id.short();
+            Ok(Reply::private(Card {
+                text: Some(format!("Request {id} makes the same change, and is waiting for approval.")),
+                buttons: vec![Button {
+                    link: Some(format!("/requests/{}", request.id)),
+                    ..Button::new("open", "Show request", "primary")
+                }],
+                ..Card::titled(Tone::Waiting, "This is already requested")
+            }))
+        }
         Submitted::NoPlan(why) | Submitted::Nothing(why) => {
             let card = Card {
                 guard: Access::describe(&target).into(),

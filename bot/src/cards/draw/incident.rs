@@ -84,12 +84,16 @@ pub fn incident(
 /// Describes the requested fix, and why no further fix follows.
 fn fix_fields(incident: &Incident, handling: &Handling, view: &RequestView) -> Vec<(String, String)> {
     let request = &view.request;
+    let is_manual = handling.request != Some(request.id);
     let state = match request.state {
-        RequestState::Awaiting => "needs approval".to_string(),
-        state => state.as_str().replace('_', " "),
+        // Chats do not update this card when a manual fix ends.
+        RequestState::Running | RequestState::Verifying if is_manual => String::new(),
+        RequestState::Awaiting => ": needs approval".to_string(),
+        state => format!(": {}", state.as_str().replace('_', " ")),
     };
+    let by = if is_manual { format!(", requested by {}", request.ask.person) } else { String::new() };
     let approved = approved_by(view).map(|names| format!(", approved by {names}")).unwrap_or_default();
-    let text = format!("{}{approved}, request {}: {state}", title(request), request.id.short());
+    let text = format!("{}{by}{approved}, request {}{state}", title(request), request.id.short());
     let is_idle = incident.end.is_none() && handling.course.is_none();
     let reason = rests(handling).filter(|_| is_idle).map(|(_, why)| upper(why));
     FIX.map(String::from).into_iter().zip([Some(text), reason].into_iter().flatten()).collect()
@@ -300,7 +304,7 @@ fn step(healing: &heal::incident::Healing, fix: Fix) -> StepLine {
         None => ("working", "in progress"),
         Some(HealingResult::Effective) => ("done", "helped"),
         Some(HealingResult::Ineffective) => ("failed", "did not help"),
-        Some(HealingResult::NotDone) => ("unknown", "not run"),
+        Some(HealingResult::NotDone) => ("failed", "not run"),
     };
     let id = healing.request.short();
     StepLine { state: state.into(), text: format!("rule \"{}\", request {id}: {result}", healing.rule) }

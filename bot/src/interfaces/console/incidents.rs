@@ -5,12 +5,13 @@ use super::draw::layout::{Here, page};
 use super::draw::{self, incident as drawn};
 use super::problem::ErrorPage;
 use super::requests::{choice, end_of_day};
-use super::rooms::card_with_room;
+use super::rooms::{card_with_room, request_card};
 use super::viewer::Viewer;
 use super::zone;
 use crate::app::App;
 use crate::cards::{self, Card, visible};
 use crate::commands::stats;
+use crate::timeline;
 use actions::{cluster::is_production, policy::Access};
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
@@ -18,7 +19,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use heal::event::Event;
 use heal::incident::{Alert, Handling, Incident};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{IncidentFilter, IncidentId, LedgerError, RequestView};
+use ledger::{IncidentFilter, IncidentId, LedgerError, Place, RequestView};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -171,7 +172,10 @@ pub(super) struct IncidentData {
     incident: Incident,
     handling: Handling,
     alerts: Vec<(Alert, Event)>,
+    /// The fixes that rules and people have requested, oldest first.
     asked: Vec<RequestView>,
+    /// The cards of manual fixes that have not ended, each with its room.
+    open: Vec<(Card, Option<Place>)>,
     /// The last answer of a language model that the reader may see.
     answer: Option<Card>,
 }
@@ -187,12 +191,24 @@ pub(super) async fn read(
     let who = viewer.who();
     let Some((incident, handling)) = app.incident_for(&who, id, now).await? else { return Ok(None) };
     let card = cards::incident::incident(app, id, false, now).await?;
-    let Some(card) = card.and_then(|card| app.card_for(&who, card, now)) else { return Ok(None) };
+    let Some(mut card) = card.and_then(|card| app.card_for(&who, card, now)) else { return Ok(None) };
     let alerts = app.ledger.alerts(id).await?;
     let mut asked = Vec::new();
     for healing in &incident.healings {
         asked.extend(app.view_for(&who, healing.request, now).await?);
     }
+    let mut open = Vec::new();
+    for request in timeline::manual_fixes(&app.ledger, &incident).await? {
+        let Some(view) = app.view_for(&who, request.id, now).await? else { continue };
+        let fix = request_card(app, viewer, &view, now);
+        if !fix.finished {
+            // Do not offer the same fix again.
+            card.buttons.retain(|button| button.id != request.ask.action);
+            open.push((fix, request.ask.place));
+        }
+        asked.push(view);
+    }
+    asked.sort_by_key(|view| view.request.created_at);
     let answers = app.ledger.investigated(id).await?.into_iter();
     // With impersonation, the language model read the cluster as the requester.
     // Show its answer only to that person.
@@ -202,16 +218,20 @@ pub(super) async fn read(
     };
     let mut answers = answers.filter_map(|answer| serde_json::from_value(answer).ok()).filter(is_for_reader);
     let answer = answers.find_map(|answer| app.card_for(&who, answer, now));
-    Ok(Some(IncidentData { card, incident, handling, alerts, asked, answer }))
+    Ok(Some(IncidentData { card, incident, handling, alerts, asked, open, answer }))
 }
 
 /// Draws the part of the page that live updates replace.
 pub(super) fn live(app: &App, viewer: &Viewer, shown: &IncidentData) -> Markup {
-    let IncidentData { card: drawn, incident, handling, alerts, asked, answer } = shown;
+    let IncidentData { card: drawn, incident, handling, alerts, asked, open, answer } = shown;
     let (drawn, room) = card_with_room(app, viewer, drawn.clone(), None);
     let clicks = Clicks { csrf: viewer.csrf.clone(), room, from: "incident" };
     html! {
         div id="live" data-live {
+            @for (fix, place) in open {
+                @let (fix, room) = card_with_room(app, viewer, fix.clone(), place.as_ref());
+                (card(&fix, &Clicks { room, ..clicks.clone() }, None))
+            }
             (card(&drawn, &clicks, None))
             @if let Some(answer) = answer { (card(answer, &clicks, None)) }
             (drawn::incident(incident, handling, alerts, asked))

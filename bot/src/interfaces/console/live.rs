@@ -247,7 +247,9 @@ impl PageStream {
                 (Ok(Wake::Request(changed)), OpenPage::Request(mine)) if changed == *mine => {
                     return Some(PageChange::Request);
                 }
-                (Ok(Wake::Event | Wake::Card), OpenPage::Incident(_)) => return Some(PageChange::Incident),
+                (Ok(Wake::Event | Wake::Card | Wake::Request(_)), OpenPage::Incident(_)) => {
+                    return Some(PageChange::Incident);
+                }
                 (Ok(_), _) => {}
             }
             wake = match self.wakes.try_recv() {

@@ -147,10 +147,14 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
     }
 }
 
-/// Draws the buttons of a private answer that send a command.
+/// Draws the buttons of a private answer that send a command or open a page.
 pub fn commands(card: &Card, clicks: &Clicks) -> Markup {
-    let lines = card.buttons.iter().filter_map(|button| Some((button, button.line.as_deref()?)));
-    html! { @for (button, line) in lines { (command(button, line, clicks, clicks.from != "room")) } }
+    html! {
+        @for one in &card.buttons {
+            @if let Some(line) = &one.line { (command(one, line, clicks, clicks.from != "room")) }
+            @else if one.link.is_some() { (button(one, card, clicks, None)) }
+        }
+    }
 }
 
 /// Draws a button that sends a command. With `in_place`, the script shows the answer on the card.

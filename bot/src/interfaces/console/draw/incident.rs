@@ -51,7 +51,7 @@ pub fn incident(
                 @for moment in timeline(incident, handling, asked) {
                     li class={ "tone-" (moment.tone) } {
                         (time(moment.at)) " " span { (visible::line(&moment.text)) }
-                        @if let Some(after) = &moment.after { span.small { " " (after) } }
+                        @if let Some(after) = &moment.after { span.small { " · " (after) } }
                     }
                 }
             }
@@ -89,22 +89,6 @@ pub fn incident(
     }
 }
 
-/// Describes the approval of the fix. Names the approvers, unless policy allowed the fix.
-fn approved(at: Option<Timestamp>, asked: &[RequestView]) -> String {
-    let approvals = |view: &RequestView| -> Vec<(Timestamp, String)> {
-        let votes = view.votes.iter().filter(|vote| vote.verdict == Verdict::Approve);
-        votes.map(|vote| (vote.at, vote.person.to_string())).collect()
-    };
-    let all = asked.iter().map(approvals).find(|all| all.iter().any(|(voted, _)| Some(*voted) == at));
-    match all {
-        Some(all) => {
-            let people: Vec<String> = all.into_iter().map(|(_, person)| person).collect();
-            format!("Fix approved by {}", people.join(" and "))
-        }
-        None => "Fix approved".into(),
-    }
-}
-
 struct IncidentMoment {
     at: Timestamp,
     tone: &'static str,
@@ -122,7 +106,7 @@ fn timeline(incident: &Incident, handling: &Handling, asked: &[RequestView]) -> 
     let mut add = |at: Option<Timestamp>, tone, text: String| {
         all.extend(at.map(|at| IncidentMoment { at, tone, text, after: None }));
     };
-    add(Some(times.began), "bad", "Started".into());
+    add(Some(times.began), "bad", "Problem began".into());
     add(Some(times.detected), "bad", "Detected".into());
     for healing in &incident.healings {
         let (tone, result) = match healing.result {
@@ -132,11 +116,31 @@ fn timeline(incident: &Incident, handling: &Handling, asked: &[RequestView]) -> 
             Some(HealingResult::Ineffective) => ("bad", "did not help"),
             Some(HealingResult::NotDone) => ("neutral", "not run"),
         };
-        // The parentheses separate the result from the time that follows this text.
         add(Some(healing.asked), tone, format!("Rule “{}” requested a fix ({result})", healing.rule));
     }
-    add(times.approved, "good", approved(times.approved, asked));
-    add(times.acted, "working", "Fix started".into());
+    for RequestView { request, votes, run, .. } in asked {
+        let title = draw::title(request);
+        if incident.healings.iter().all(|healing| healing.request != request.id) {
+            add(Some(request.created_at), "waiting", format!("{} requested: {title}", request.ask.person));
+        }
+        for vote in votes {
+            let (tone, verdict) =
+                if vote.verdict == Verdict::Approve { ("good", "approved") } else { ("bad", "denied") };
+            let reason = vote.reason.as_ref().map(|reason| format!(" (“{reason}”)")).unwrap_or_default();
+            add(Some(vote.at), tone, format!("{} {verdict}: {title}{reason}", vote.person));
+        }
+        add(run.as_ref().and_then(|run| run.started_at), "working", format!("Started: {title}"));
+        let (tone, end) = match request.state {
+            RequestState::Succeeded => ("good", "Succeeded"),
+            RequestState::Failed => ("bad", "Failed"),
+            RequestState::RolledBack => ("bad", "Undone"),
+            RequestState::Unknown => ("bad", "Result unknown"),
+            RequestState::Expired => ("neutral", "Expired"),
+            RequestState::Cancelled => ("neutral", "Cancelled"),
+            _ => continue,
+        };
+        add(Some(request.updated_at), tone, format!("{end}: {title}"));
+    }
     for (at, text) in &handling.interventions {
         add(Some(*at), "neutral", text.clone());
     }
