@@ -80,7 +80,7 @@ async fn a_typed_denial_ends_a_request_and_details_are_private() {
 async fn typing_errors_are_private_and_come_with_the_right_command() {
     let env = Environment::new("chat_typo").await;
     let told = env.post("ann", "restart deplyo/checkout").await.expect("a private answer");
-    assert!(told.contains("did you mean 'deploy'?") && told.contains("^^^^^^"), "{told}");
+    assert!(told.contains("'deplyo' is not a known kind") && told.contains("^^^^^^"), "{told}");
     let told = env.post("ann", "restart deploy/chekout").await.expect("a private answer");
     assert!(told.contains("Deployment shop/chekout does not exist"), "{told}");
     assert!(told.contains("Did you mean `restart deploy/checkout -n shop -c prod-eu`?"), "{told}");
@@ -92,7 +92,30 @@ async fn a_missing_reason_is_named_together_with_the_command() {
     let policy = POLICY.replace("[\"restart\"], ", "[\"restart\"], needs_why = true, ");
     let env = Environment::under(&policy, "chat_why", ROOM).await;
     let told = env.post("ann", "restart deploy/checkout").await.expect("a private answer");
-    assert_eq!(told, "Needs a reason\n`restart deploy/checkout -n shop -c prod-eu`\n");
+    assert_eq!(
+        told,
+        "Needs a reason\n`restart deploy/checkout -n shop -c prod-eu`\nNothing was requested yet.\n"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_suggestion_corrects_all_mistakes_and_asks_for_the_reason() {
+    let policy = POLICY.replace("[\"restart\"], ", "[\"restart\"], needs_why = true, ");
+    let env = Environment::under(&policy, "chat_typo_why", ROOM).await;
+    env.is_known().await;
+    for (line, title) in [
+        ("restart deploy/chekout", "Deployment shop/chekout does not exist"),
+        ("restart deploy/chekout -n shopp", "Deployment shopp/chekout does not exist"),
+        ("restrat deploy/chekout -c prod-ue", "there is no command 'restrat'"),
+        ("rollout restart deploy/checkout", "Petrel has its own command for this"),
+    ] {
+        let event = ChatEvent::Line { text: line.into() };
+        let card = env.event("console:ann", "console:ops", event).await.expect("a private answer");
+        let [button] = card.buttons.as_slice() else { panic!("{line}: {card:#?}") };
+        assert_eq!(card.title, title);
+        assert_eq!(button.line.as_deref(), Some("restart deploy/checkout -n shop -c prod-eu"), "{line}");
+        assert!(button.wants_reason && button.label == "Send with a reason", "{line}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -169,8 +169,6 @@ fn changes_in_kubectls_words_get_the_same_command_of_petrel() {
         ("break-glass scale deploy web --replicas 3 --why x", "break-glass scale deploy/web 3 --why x"),
         ("kubectl set image deploy/web app=shop/web:2", "set-image deploy/web app=shop/web:2"),
         ("kubectl delete pod web-1", "delete-pod web-1"),
-        ("kubectl rollout status deploy/web", "describe deploy/web"),
-        ("kubectl rollout history deploy/web", "describe deploy/web"),
     ] {
         let answer = wrong(&format!("{line} {place}"));
         assert!(answer.contains(&format!("Did you mean `{command} {place}`?")), "{answer}");
@@ -218,6 +216,11 @@ fn queries_of_kubectl_and_slashes_are_understood() {
     for (line, canonical) in [
         ("kubectl get pods -n shop -c prod-eu", "get pods -n shop -c prod-eu"),
         ("describe deployment web -n shop -c prod-eu", "describe deployment/web -n shop -c prod-eu"),
+        (
+            "rollout status deploy/web --timeout=60s -n shop -c prod-eu",
+            "describe deploy/web -n shop -c prod-eu",
+        ),
+        ("kubectl -n shop rollout history deploy web -c prod-eu", "describe deploy/web -n shop -c prod-eu"),
         ("k -n shop get po -o wide -w -c prod-eu", "get po -n shop -c prod-eu"),
         ("logs -f deploy/web --tail=20 -n shop -c prod-eu", "logs deploy/web --tail 20 -n shop -c prod-eu"),
     ] {

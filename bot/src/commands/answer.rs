@@ -8,7 +8,7 @@ use super::{
     },
     incidents, inspect,
     line::{access_of, ask_from_person, command_in, context, not_here},
-    nearest::{locate, suggest},
+    nearest::{is_missing, locate, suggest, with_reasons},
     objectives, on_call, patterns, people, pull_request, releases,
     reply::{Caller, CommandResult, Reply, Stop},
     requests, stats, timeline, versions, volumes, waiting, why,
@@ -24,7 +24,7 @@ use actions::{
 };
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use ledger::{Actor, LedgerError, Place, Related, RequestId, RunChoice, Verdict};
+use ledger::{Actor, LedgerError, Place, Related, RequestId, RunChoice, Target, Verdict};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use tracing::{Instrument, debug_span};
@@ -108,7 +108,7 @@ async fn answer(
         Err(card) if file.is_some() => return Ok(Reply::PrivateError(card)),
         Err(card) => {
             let card = locate(app, &caller.who, line, *card, &context, now).await;
-            return Ok(Reply::private_error(card));
+            return Ok(Reply::private_error(with_reasons(app, &caller, card)));
         }
     };
     if let Some(room) = place.and_then(|place| app.config.room(place))
@@ -204,7 +204,21 @@ async fn submit_change(
     if let Err(why) = app.config.callbacks.check(&ask) {
         return Ok(Reply::private_error(Card::titled(Tone::Bad, why)));
     }
-    match app.gate.submit(ask, &Related::Line(id), caller.now).await? {
+    let submitted = app.gate.submit(ask, &Related::Line(id), caller.now).await?;
+    // The gate asks for a reason before it reads the cluster. Report a wrong name first.
+    if matches!(&submitted, Submitted::Refused(refusal) if refusal.needs_why())
+        && !has_file
+        && !has_secret
+        && is_missing(app, &caller.who, &target, caller.now).await
+    {
+        let (kind, namespace) = (&target.kind, target.namespace.as_deref().unwrap_or_default());
+        let card =
+            no_plan(app, &target, &canonical, format!("{kind} {namespace}/{} does not exist", target.name));
+        let card = app.with_age(card, std::slice::from_ref(&target.cluster), caller.now).await?;
+        let suggested = suggest(app, &caller.who, &canonical, &card, caller.now).await;
+        return Ok(Reply::private_error(with_reasons(app, caller, suggested.unwrap_or(card))));
+    }
+    match submitted {
         Submitted::Request { request, .. } if request.ask.key == caller.key => Ok(Reply::Request(request)),
         Submitted::Request { request, .. } => {
             let id = request.id.short();
@@ -218,13 +232,7 @@ async fn submit_change(
             }))
         }
         Submitted::NoPlan(why) | Submitted::Nothing(why) => {
-            let card = Card {
-                guard: Access::describe(&target).into(),
-                text: Some("Nothing was changed.".into()),
-                cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
-                footer: Some(canonical.clone()),
-                ..Card::titled(Tone::Bad, why)
-            };
+            let card = no_plan(app, &target, &canonical, why);
             // The console shows this error next to the file.
             if has_file {
                 return Ok(Reply::private_error(card));
@@ -233,18 +241,29 @@ async fn submit_change(
                 return Ok(Reply::public_error(card));
             }
             let suggested = suggest(app, &caller.who, &canonical, &card, caller.now).await;
+            let suggested = suggested.map(|card| with_reasons(app, caller, card));
             Ok(suggested.map_or_else(|| Reply::public_error(card), Reply::private_error))
         }
         // In a chat, offer a button that asks for the missing reason.
         Submitted::Refused(refusal) if refusal.needs_why() && caller.place.is_some() && !has_file => {
-            let (text, buttons) = (format!("`{canonical}`"), vec![send_instead(text.into(), true)]);
             Ok(Reply::private_error(Card {
-                text: Some(text),
-                buttons,
+                text: Some(format!("`{canonical}`\nNothing was requested yet.")),
+                buttons: vec![send_instead(text.into(), true)],
                 ..Card::titled(Tone::Bad, "Needs a reason")
             }))
         }
         Submitted::Refused(refusal) => Ok(Reply::Refused(refusal)),
+    }
+}
+
+/// Returns the card that says why the command `line` has no plan.
+fn no_plan(app: &App, target: &Target, line: &str, why: String) -> Card {
+    Card {
+        guard: Access::describe(target).into(),
+        text: Some("Nothing was changed.".into()),
+        cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
+        footer: Some(line.to_string()),
+        ..Card::titled(Tone::Bad, why)
     }
 }
 

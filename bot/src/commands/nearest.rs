@@ -6,18 +6,68 @@ use super::grammar::{
     self, BREAK_GLASS, CLUSTER, CompletionNames, ParseContext, ParsedCommand, join, parse, send_instead,
     with_option,
 };
+use super::line::ask_from_person;
 use super::names::kinds;
+use super::reply::Caller;
 use crate::app::App;
 use crate::cards::Card;
 use actions::cluster::{self, by_word};
-use actions::policy::Who;
+use actions::policy::{RequestFacts, Who};
 use actions::similar::nearest;
 use jiff::Timestamp;
-use ledger::{InventoryFilter, KnownObject, Target};
+use ledger::{Activity, InventoryFilter, KnownObject, Target};
 
 const MAX_SUGGESTIONS: usize = 3;
 /// Maximum number of objects with the same name to search.
 const MAX_SEARCHED_OBJECTS: u32 = 20;
+/// Maximum number of objects to compare with a misspelt name.
+const MAX_COMPARED_OBJECTS: u32 = 5_000;
+
+/// Whether the inventory shows that a workload does not exist. False if `who` may not see the
+/// workload, or if the inventory cannot tell.
+pub async fn is_missing(app: &App, who: &Who, target: &Target, now: Timestamp) -> bool {
+    let Target { cluster, namespace, kind, name, .. } = target;
+    if !matches!(kind.as_str(), "Deployment" | "StatefulSet" | "DaemonSet")
+        || !app.may_get(who, cluster, kind, namespace.as_deref(), name, now).await
+    {
+        return false;
+    }
+    let any = || InventoryFilter {
+        clusters: vec![cluster.clone()],
+        kinds: vec![kind.clone()],
+        limit: 1,
+        ..InventoryFilter::default()
+    };
+    // A deleted workload counts too, because `restore` can create it again.
+    let gone_since = Some(Timestamp::UNIX_EPOCH);
+    let named =
+        InventoryFilter { namespace: namespace.clone(), name: Some(name.clone()), gone_since, ..any() };
+    // If the inventory has no object of this kind, Petrel may not have read the cluster yet.
+    app.objects_for(who, named, now).await.is_ok_and(|found| found.is_empty())
+        && app.objects_for(who, any(), now).await.is_ok_and(|found| !found.is_empty())
+}
+
+/// Makes the suggestions of a card ask for a reason, if the policy needs one with every plan.
+pub fn with_reasons(app: &App, caller: &Caller, mut card: Card) -> Card {
+    let (policy, clusters) = (app.policy.current(), app.clusters_for(&caller.who, caller.now));
+    let context = ParseContext { clusters: &clusters.0, hidden: &clusters.1, ..ParseContext::default() };
+    let needs_why = |line: &str| {
+        let Ok(ParsedCommand::Ask(parsed)) = parse(line, &context) else { return false };
+        let Ok(ask) = ask_from_person(&policy, caller, parsed, line) else { return false };
+        // The gate checks the caps when the person sends the command.
+        let (labels, activity) = (app.labels(&ask.target.cluster), Activity::default());
+        let (who, now) = (&caller.who, caller.now);
+        let asked = RequestFacts { who, ask: &ask, cluster_labels: &labels, activity: &activity, now };
+        policy.refuses_every_plan(asked).is_some_and(|refused| refused.decision.needs_why())
+    };
+    for button in &mut card.buttons {
+        if !button.wants_reason && button.line.as_deref().is_some_and(needs_why) {
+            button.wants_reason = true;
+            button.label.push_str(" with a reason");
+        }
+    }
+    card
+}
 
 /// Suggests commands if the object of the valid command `line` does not exist. Only `who` may see
 /// the resulting card, because it can contain names that are hidden from others. Returns `None` if
@@ -34,6 +84,9 @@ pub async fn suggest(app: &App, who: &Who, line: &str, card: &Card, now: Timesta
         return None;
     }
     if lines.is_empty() {
+        lines = similar(app, who, line, &context, now).await;
+    }
+    if lines.is_empty() {
         let names = completion::names(app, who, line, &context, now).await;
         lines.extend(corrected(line, &names));
     }
@@ -41,7 +94,7 @@ pub async fn suggest(app: &App, who: &Who, line: &str, card: &Card, now: Timesta
 }
 
 /// Completes the card about an invalid command. If the object's kind, namespace or cluster is
-/// missing, the card suggests complete commands.
+/// missing, or its name is misspelt, the card suggests complete commands.
 pub async fn locate(
     app: &App,
     who: &Who,
@@ -54,9 +107,7 @@ pub async fn locate(
     let line = card.buttons.first().and_then(|button| button.line.as_deref()).unwrap_or(typed);
     let Some((_, name)) = grammar::object(line) else { return card };
     let kind = grammar::object(typed).and_then(|(kind, _)| kind);
-    if kind.is_some() && parse(line, context).is_ok() {
-        return card;
-    }
+    let is_complete = kind.is_some() && parse(line, context).is_ok();
     let (cluster, namespace) = (option(line, "-c", "--cluster"), option(line, "-n", "--namespace"));
     let mut lines = Vec::new();
     for (cluster, namespace) in
@@ -71,7 +122,19 @@ pub async fn locate(
             lines = about(app, who, line, objects, context, now).await;
         }
     }
-    if lines.is_empty() && context.clusters.len() <= MAX_SUGGESTIONS {
+    if is_complete && !lines.is_empty() {
+        return card;
+    }
+    if lines.is_empty() {
+        // The title names only the first mistake, so the text names the second one.
+        let place = namespace.map(|namespace| format!(" in {namespace}")).unwrap_or_default();
+        let text = Some(format!("Also, Petrel cannot find '{name}'{place}."));
+        let near = similar(app, who, line, context, now).await;
+        if let Some(card) = with_lines(&Card { text, ..card.clone() }, near) {
+            return card;
+        }
+    }
+    if !is_complete && lines.is_empty() && context.clusters.len() <= MAX_SUGGESTIONS {
         let in_each = context.clusters.iter().map(|cluster| with_option(line, CLUSTER, cluster));
         lines = in_each.filter_map(|line| question(&line, context)).collect();
     }
@@ -102,6 +165,39 @@ async fn about(
 ) -> Vec<String> {
     // Ignore errors, because suggestions are optional.
     let found = app.objects_for(who, objects, now).await.unwrap_or_default();
+    moved_to(line, &found, context)
+}
+
+/// Returns commands for the objects whose name and namespace are most similar to those in `line`.
+/// Keeps the kind and the cluster.
+async fn similar(
+    app: &App,
+    who: &Who,
+    line: &str,
+    context: &ParseContext<'_>,
+    now: Timestamp,
+) -> Vec<String> {
+    let Some((Some(kind), name)) = grammar::object(line) else { return Vec::new() };
+    let objects = InventoryFilter {
+        clusters: option(line, "-c", "--cluster").or(context.cluster).into_iter().map(String::from).collect(),
+        kinds: vec![kind.to_string()],
+        limit: MAX_COMPARED_OBJECTS,
+        ..InventoryFilter::default()
+    };
+    let mut found = app.objects_for(who, objects, now).await.unwrap_or_default();
+    if let Some(typed) = option(line, "-n", "--namespace").or(context.namespace) {
+        let near = nearest(typed, found.iter().filter_map(|one| one.namespace.as_deref())).map(String::from);
+        found.retain(|one| one.namespace == near);
+    }
+    let near = nearest(&name, found.iter().map(|one| one.name.as_str())).map(String::from);
+    found.retain(|one| near.as_ref() == Some(&one.name));
+    let mut lines = moved_to(line, &found, context);
+    lines.retain(|other| other != line);
+    lines
+}
+
+/// Returns `line` for each of the objects, if the result is a valid command.
+fn moved_to(line: &str, found: &[KnownObject], context: &ParseContext<'_>) -> Vec<String> {
     let moved = |KnownObject { cluster, namespace, kind, name, .. }: &KnownObject| {
         let object = Target::new(cluster, namespace.as_deref(), kind, name);
         let line = parse(&grammar::moved(line, &object)?, context).ok()?;

@@ -5,7 +5,8 @@ use super::tree::{BREAK_GLASS, CommandEntry, entry, is_command, joined, named};
 use actions::cluster::by_word;
 
 /// Accepts `/help`, the options `--context` and `--replicas`, and kubectl queries such as `kubectl
-/// -n shop get pods -o wide`. For other kubectl commands, Petrel suggests its own command instead.
+/// -n shop get pods -o wide` or `rollout status deploy/web`. For other kubectl commands, Petrel
+/// suggests its own command instead.
 pub fn accept(mut words: Vec<Word>) -> Vec<Word> {
     let is_query = |word: &Word| matches!(entry(&word.text), Some(CommandEntry::Query(_)));
     if let Some(first) = words.first_mut()
@@ -15,12 +16,26 @@ pub fn accept(mut words: Vec<Word>) -> Vec<Word> {
     }
     let kubectl = usize::from(words.first().is_some_and(|word| is_kubectl(&word.text)));
     let options = options(words.get(kubectl..).unwrap_or_default());
+    let mut words = rollout_as_describe(words, kubectl + options);
     if !words.get(kubectl + options).is_some_and(is_query) {
         return with_own_options(words);
     }
     let before: Vec<Word> = words.drain(..kubectl + options).skip(kubectl).collect();
     words.extend(before);
     with_own_options(with_target(without_output(words)))
+}
+
+/// Turns `rollout status` and `rollout history` into `describe`, which shows the state and the
+/// revisions. `at` is the position of the command in `words`.
+fn rollout_as_describe(mut words: Vec<Word>, at: usize) -> Vec<Word> {
+    if words.get(at).is_some_and(|word| word.text.eq_ignore_ascii_case("rollout")) {
+        let verb = at + 1 + options(&words[at + 1..]);
+        if words.get(verb).is_some_and(|word| matches!(word.text.as_str(), "status" | "history")) {
+            words.remove(verb);
+            words[at].text = "describe".into();
+        }
+    }
+    words
 }
 
 /// Turns `--context` into `--cluster`, and `scale deploy/web --replicas=3` into `scale deploy/web
@@ -86,8 +101,10 @@ fn without_output(words: Vec<Word>) -> Vec<Word> {
     while let Some(word) = words.next() {
         match word.text.as_str() {
             "-f" | "--follow" | "-w" | "--watch" => {}
-            "-o" | "--output" | "--sort-by" => drop(words.next()),
-            text if ["-o", "--output=", "--sort-by="].iter().any(|start| text.starts_with(start)) => {}
+            "-o" | "--output" | "--sort-by" | "--timeout" => drop(words.next()),
+            text if ["-o", "--output=", "--sort-by=", "--timeout="]
+                .iter()
+                .any(|start| text.starts_with(start)) => {}
             _ => kept.push(word),
         }
     }
@@ -103,6 +120,9 @@ pub fn ignored(line: &str) -> Option<String> {
         }
         option if option.starts_with("-o") || option.starts_with("--output") => {
             Some("Petrel ignores `-o`. `describe KIND/NAME` shows the details of an object.".to_string())
+        }
+        option if option.starts_with("--timeout") => {
+            Some("Petrel ignores `--timeout` and does not wait.".to_string())
         }
         option if option.starts_with("--sort-by") => Some("Petrel ignores `--sort-by`.".to_string()),
         _ => None,
@@ -132,7 +152,6 @@ pub fn translate(words: &[Word]) -> Option<Vec<String>> {
         ("rollout", "restart") => (&["restart"], 2),
         ("rollout", "pause") => (&["pause"], 2),
         ("rollout", "resume") => (&["resume"], 2),
-        ("rollout", "history" | "status") => (&["describe"], 2),
         ("helm", "list" | "ls") => (&["releases"], 2),
         ("helm", "status" | "history") => (&["release"], 2),
         ("helm", "install") => (&["helm-install"], 2),

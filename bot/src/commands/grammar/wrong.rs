@@ -108,14 +108,16 @@ impl Wrong {
                 command.as_ref().and_then(example).map(|example| format!("Example: {example}"))
             }
         };
+        // Ask "did you mean" only once, with the whole command.
+        let title = match self.message.split_once("; did you mean ") {
+            Some((mistake, _)) if right.is_some() => mistake.to_string(),
+            _ => self.message.clone(),
+        };
         let meant = right.or(self.near).map(|right| format!("Did you mean {right}?"));
         let text: Vec<String> = [self.hint, meant, example].into_iter().flatten().collect();
         let end = words.last().map_or(0, |word| word.span.end);
         let span = self.span.unwrap_or(end + 1..end + 2);
-        Card {
-            buttons: instead.into_iter().collect(),
-            ..card(self.message, text.join("\n"), point(line, span))
-        }
+        Card { buttons: instead.into_iter().collect(), ..card(title, text.join("\n"), point(line, span)) }
     }
 }
 
@@ -263,7 +265,7 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
             }
             let near = completed(&typed, names.clone()).or_else(|| nearest(&typed, names));
             match (habit::translate(words), near) {
-                (Some(texts), _) if habit::is_kubectl(&typed) || typed == "helm" => {
+                (Some(texts), _) if habit::is_kubectl(&typed) || typed == "helm" || typed == "rollout" => {
                     let message = "Petrel has its own command for this".into();
                     Wrong { message, near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }
                 }
