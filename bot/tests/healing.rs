@@ -274,6 +274,7 @@ async fn a_card_shows_a_silence_and_has_a_button_that_ends_it() {
     assert!(silenced.text.unwrap().starts_with("Silenced by bob until 2026-03-01 14:00"));
     assert!(say("incidents").await.contains("silenced by bob"));
     let end = silenced.buttons.iter().find(|button| button.label == "End silence").unwrap();
+    assert_eq!(end.line, Some(format!("silence {} --end", id.short())));
     assert!(say(end.line.as_ref().unwrap()).await.contains("no longer silenced"));
     assert!(say(end.line.as_ref().unwrap()).await.contains("is not silenced"));
     assert!(card().await.buttons.iter().any(|button| button.id == "silence"));

@@ -291,6 +291,16 @@ impl Card {
         self.fields.iter().take_while(|(label, _)| is_point(label)).count()
     }
 
+    /// Returns the fields without [`LOG_OF`]. Interfaces draw that field directly above the log.
+    pub fn fields_without_log(&self) -> Vec<(String, String)> {
+        self.fields.iter().filter(|(label, _)| label != LOG_OF).cloned().collect()
+    }
+
+    /// Returns the field that names the pod of the log.
+    pub fn log_field(&self) -> Option<&(String, String)> {
+        self.fields.iter().find(|(label, _)| label == LOG_OF)
+    }
+
     /// Returns the incident as chats show it. Chats cannot fold details, so they show only the most
     /// important fields.
     pub fn short_incident(&self) -> Option<Card> {

@@ -84,7 +84,7 @@ fn show_silence(card: &mut Card, id: IncidentId, silence: &Silence) {
     let note = format!("Silenced by {} until {until}: no fixes, and nobody is called.", silence.by);
     card.text = Some(card.text.take().map_or(note.clone(), |text| format!("{note}\n{text}")));
     if let Some(button) = card.buttons.iter_mut().find(|button| button.id == "silence") {
-        *button = Button::command("end-silence", "End silence", format!("silence {id} --end"));
+        *button = Button::command("end-silence", "End silence", format!("silence {} --end", id.short()));
     }
 }
 

@@ -1,7 +1,7 @@
 //! The page `/audit`: entries of the audit log, newest first.
 
 use super::draw::layout::{Here, page};
-use super::draw::request::entries;
+use super::draw::request::{entries, incident_of_entry};
 use super::problem::ErrorPage;
 use super::requests::{choice, end_of_day};
 use super::viewer::Viewer;
@@ -14,6 +14,7 @@ use jiff::Timestamp;
 use ledger::{EntryFilter, RequestFilter, RequestId};
 use maud::{Markup, html};
 use serde::Deserialize;
+use std::collections::BTreeSet;
 
 /// Number of entries per page.
 const PAGE: u32 = 50;
@@ -63,6 +64,11 @@ pub(super) async fn list(
     let ids = Some(found.rows.iter().filter_map(|entry| entry.request).collect());
     let about = RequestFilter { ids, limit: PAGE, ..RequestFilter::default() };
     let requests = app.requests_for(&who, about, now).await?.rows;
+    let incident_ids: BTreeSet<_> = found.rows.iter().filter_map(incident_of_entry).collect();
+    let mut incidents = Vec::new();
+    for id in incident_ids {
+        incidents.extend(app.incident_for(&who, id, now).await?.map(|(incident, _)| incident));
+    }
     // The number of the newest entry reveals activity in all clusters, so show it only to people
     // who may read all clusters.
     let head = if app.may_read_everything(&who, now) { app.ledger.head().await? } else { None };
@@ -100,7 +106,7 @@ pub(super) async fn list(
                 label { span { "Request" } input name="request" value=(asked.request) placeholder="1f3c9a2b" maxlength="36"; }
                 button.button { "Filter" }
             }
-            div id="live" data-refresh="5" { (entries(&found.rows, &requests)) }
+            div id="live" data-refresh="5" { (entries(&found.rows, &requests, &incidents)) }
             nav.pages aria-label="pages" {
                 @if asked.before.is_some() { a href="/audit" { "Newest" } }
                 @if let Some(older) = &older { a href=(older) rel="next" { "Older" } }

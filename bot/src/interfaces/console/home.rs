@@ -34,8 +34,9 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
     let in_states =
         |states: Vec<RequestState>| RequestFilter { states, limit: ROWS, ..RequestFilter::default() };
     let filter = IncidentFilter { open: true, limit: ROWS, ..IncidentFilter::default() };
-    let (incidents, waiting, changes) = futures::try_join!(
+    let (incidents, silences, waiting, changes) = futures::try_join!(
         app.incidents_for(&who, filter, now),
+        app.ledger.silences(now),
         app.requests_for(&who, in_states(vec![RequestState::Awaiting]), now),
         app.requests_for(&who, in_states(CHANGES.to_vec()), now),
     )?;
@@ -53,6 +54,7 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
     Ok(HomePage {
         viewer: &viewer,
         incidents: &incidents,
+        silences: &silences,
         waiting: &waiting.rows,
         changes: &changes.rows,
         clusters: &health,

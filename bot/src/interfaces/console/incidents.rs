@@ -5,7 +5,7 @@ use super::draw::layout::{Here, page};
 use super::draw::{self, incident as drawn};
 use super::problem::ErrorPage;
 use super::requests::{choice, end_of_day};
-use super::rooms::{card_with_room, request_card};
+use super::rooms::{card_with_room, request_card, rooms};
 use super::viewer::Viewer;
 use super::zone;
 use crate::app::App;
@@ -70,6 +70,7 @@ pub(super) async fn list(
     found.retain(|(incident, _)| asked.fits(incident, until));
     found.truncate(MAX_INCIDENTS as usize);
     let awaiting = app.awaiting_for(&who, now).await?;
+    let silences = app.ledger.silences(now).await?;
     // Show the statistics only to people who may read all clusters.
     let since = now - SignedDuration::from_hours(24 * DAYS);
     let figures = match app.may_read_everything(&who, now) {
@@ -91,19 +92,23 @@ pub(super) async fn list(
             (filter(&app, &viewer, &asked))
             div id="live" data-refresh="5" {
                 @if found.is_empty() { p.empty { @if all { "No incidents." } @else { "No open incidents." } } }
-                ol.requests { @for (incident, handling) in &found { (drawn::row(incident, handling, production(incident), &awaiting)) } }
-            }
-            @if let Some((ends, rules)) = figures {
-                section aria-labelledby="ends" {
-                    h2 id="ends" { "Results of the last " (DAYS) " days" }
-                    @if ends.is_empty() { p.empty { "No incidents." } }
-                    dl.facts { @for (word, count) in &ends { div { dt { (end_words(word)) } dd { (count) } } } }
+                ol.requests {
+                    @for (incident, handling) in &found {
+                        (drawn::row(incident, handling, production(incident), &awaiting, &silences))
+                    }
                 }
-                section aria-labelledby="rules" {
-                    h2 id="rules" { "Rules" }
-                    @match stats::by_rule(rules) {
-                        Some(table) => { (draw::table(&table)) p.small { "Times are medians of the fixes that helped." } }
-                        None => p.empty { "No rule has requested a fix." },
+                @if let Some((ends, rules)) = figures {
+                    section aria-labelledby="ends" {
+                        h2 id="ends" { "Results of the last " (DAYS) " days" }
+                        @if ends.is_empty() { p.empty { "No incidents." } }
+                        dl.facts { @for (word, count) in &ends { div { dt { (end_words(word)) } dd { (count) } } } }
+                    }
+                    section aria-labelledby="rules" {
+                        h2 id="rules" { "Rules" }
+                        @match stats::by_rule(rules) {
+                            Some(table) => { (draw::table(&table)) p.small { "Times are medians of the fixes that helped." } }
+                            None => p.empty { "No rule has requested a fix." },
+                        }
                     }
                 }
             }
@@ -224,7 +229,9 @@ pub(super) async fn read(
 /// Draws the part of the page that live updates replace.
 pub(super) fn live(app: &App, viewer: &Viewer, shown: &IncidentData) -> Markup {
     let IncidentData { card: drawn, incident, handling, alerts, asked, open, answer } = shown;
-    let (drawn, room) = card_with_room(app, viewer, drawn.clone(), None);
+    let showing = app.healer.rooms.of(incident.group.cluster());
+    let preferred = rooms(app, viewer).map(|room| &room.place).find(|place| showing.contains(place));
+    let (drawn, room) = card_with_room(app, viewer, drawn.clone(), preferred);
     let clicks = Clicks { csrf: viewer.csrf.clone(), room, from: "incident" };
     html! {
         div id="live" data-live {

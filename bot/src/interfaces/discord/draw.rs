@@ -101,7 +101,7 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
     let title = not_empty(line(&card.title, TITLE));
     // Show only title and text of a finished card. Its button "Details" shows the rest.
     let is_short = card.is_line();
-    let given = if is_short { &[][..] } else { card.fields.as_slice() };
+    let given = if is_short { Vec::new() } else { card.fields_without_log() };
     let (points, details) = given.split_at(card.points().min(given.len()));
     let fields = fields(details, &mut cut);
     let mut left = room - FOOTER - length(&title) - author.as_deref().map_or(0, length);
@@ -116,7 +116,9 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
     }
     // Put important fields into the description, because Discord shows other fields below the diff.
     for (label, value) in points {
-        description.add(|left| format!("**{label}**: {}", markdown(value, (left - 20).min(FIELD_VALUE))));
+        description.add(|left| {
+            format!("**{label}**: {}", markdown(value, left.saturating_sub(20).min(FIELD_VALUE)))
+        });
     }
     if !card.steps.is_empty() && !is_short {
         description.add(|left| steps(&card.steps, left.min(STEPS), &mut cut));
@@ -124,6 +126,10 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
     if let Some(table) = card.table.as_ref().filter(|_| !is_short) {
         description.block("", &table.columns(), false, &mut cut);
         description.add(|left| links(table, address, left.min(LINKS), &mut cut));
+    }
+    if let Some((label, pod)) = card.log_field().filter(|_| !is_short) {
+        description
+            .add(|left| format!("**{label}**: {}", markdown(pod, left.saturating_sub(20).min(FIELD_VALUE))));
     }
     if let Some(block) = card.code.as_ref().filter(|_| !is_short) {
         let language = if block.language == "diff" { "diff" } else { "" };

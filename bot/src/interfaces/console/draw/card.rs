@@ -96,12 +96,13 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
     let has_details = card.buttons.iter().any(|button| button.id == "details");
     let is_own_page = matches!(clicks.from, "request" | "incident");
     let link = card.link.as_deref().filter(|link| local(link) && !has_details && !is_own_page);
+    let all = card.fields_without_log();
     let shown = match card.picture {
         _ if is_short => card.points(),
-        Some(_) if card.status.is_none() => FACTS.min(card.fields.len()),
-        _ => card.fields.len(),
+        Some(_) if card.status.is_none() => FACTS.min(all.len()),
+        _ => all.len(),
     };
-    let (first, more) = card.fields.split_at(shown);
+    let (first, more) = all.split_at(shown);
     // This card collapses its incident. Repeat the likely cause at the top for approvers.
     let folded = card.incident.iter().filter(|_| is_short).flat_map(|incident| &incident.fields);
     let causes = folded.filter(|(label, _)| label == PAST[0]);
@@ -118,6 +119,7 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
         (sentences(card))
         (fields(&first))
         @if !is_short { (evidence(card)) }
+        @if let Some(field) = card.log_field() { (fields(std::slice::from_ref(field))) }
         @if let Some(block) = above { (code(&block.language, &block.text)) }
         @if !card.steps.is_empty() { (steps(&card.steps)) }
         @if !card.buttons.is_empty() {
@@ -351,7 +353,24 @@ fn button(button: &Button, card: &Card, clicks: &Clicks, notice: Option<&Card>) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cards::{Picture, Tone};
+    use crate::cards::{Code, LOG_OF, Picture, Tone};
+
+    #[test]
+    fn the_name_of_the_pod_is_directly_above_its_log() {
+        let incident = Card {
+            fields: [LOG_OF, "Error budget"].map(|label| (label.to_string(), "x".to_string())).to_vec(),
+            picture: Some(Picture { id: ledger::PictureId::new(), alt: String::new() }),
+            code: Some(Code { language: "text".into(), text: "a line".into() }),
+            status: Some("Open".into()),
+            ..Card::titled(Tone::Bad, "Sick")
+        };
+        for from in ["room", "incident"] {
+            let clicks = Clicks { csrf: String::new(), room: String::new(), from };
+            let drawn = card(&incident, &clicks, None).into_string();
+            assert!(drawn.contains("<dt>Log of</dt><dd>x</dd></div></dl><pre"), "{drawn}");
+            assert_eq!(drawn.matches(LOG_OF).count(), 1, "{drawn}");
+        }
+    }
 
     #[test]
     fn a_time_with_a_link_is_shown_in_the_time_zone_of_the_reader() {

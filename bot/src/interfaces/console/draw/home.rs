@@ -8,13 +8,14 @@ use crate::interfaces::console::address;
 use crate::interfaces::console::viewer::Viewer;
 use crate::snapshots::RunsOut;
 use actions::cluster::Health;
-use heal::incident::{Handling, Incident};
+use heal::incident::{Handling, Incident, Silence};
 use ledger::{Request, RequestId};
 use maud::{Markup, html};
 
 pub struct HomePage<'a> {
     pub viewer: &'a Viewer,
     pub incidents: &'a [(Incident, Handling)],
+    pub silences: &'a [Silence],
     /// Requests that wait for an approval by anybody.
     pub waiting: &'a [Request],
     pub changes: &'a [Request],
@@ -54,7 +55,9 @@ impl HomePage<'_> {
                 h2 id="incidents" { a href="/incidents" { "Open incidents" } }
                 @if self.incidents.is_empty() { p.empty { "No open incidents." } }
                 ol.requests {
-                    @for (one, handling) in self.incidents { (incident::row(one, handling, is_production(one), &awaiting)) }
+                    @for (one, handling) in self.incidents {
+                        (incident::row(one, handling, is_production(one), &awaiting, self.silences))
+                    }
                 }
             }
         }

@@ -7,18 +7,26 @@ use super::{
 use crate::cards::{draw, visible};
 use heal::{
     event::Event,
-    incident::{Alert, Handling, HealingResult, Incident},
+    incident::{Alert, Handling, HealingResult, Incident, Silence},
+    react::people::silence_of,
 };
 use jiff::Timestamp;
 use ledger::{RequestId, RequestState, RequestView, Verdict};
 use maud::{Markup, html};
 
 /// Draws a row of the list. `awaiting` contains the requests that need an approval.
-pub fn row(incident: &Incident, handling: &Handling, production: bool, awaiting: &[RequestId]) -> Markup {
+pub fn row(
+    incident: &Incident,
+    handling: &Handling,
+    production: bool,
+    awaiting: &[RequestId],
+    silences: &[Silence],
+) -> Markup {
     let id = incident.id;
     let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
     let needs_approval = handling.request.is_some_and(|request| awaiting.contains(&request));
     let (state, words) = draw::standing(incident, handling, needs_approval);
+    let is_silenced = incident.end.is_none() && silence_of(&incident.group, silences).is_some();
     html! {
         li.request data-incident=(id) {
             a.main href={ "/incidents/" (id) } {
@@ -27,6 +35,7 @@ pub fn row(incident: &Incident, handling: &Handling, production: bool, awaiting:
             }
             div.where {
                 span class={ "pill tone-" (tone(state)) } { (visible::line(&words)) }
+                @if is_silenced { span.pill { "Silenced" } }
                 @if let Some(cluster) = incident.group.cluster() { (cluster_badge(cluster, production)) }
             }
             p.small {
@@ -68,7 +77,7 @@ pub fn incident(
                                 code { (visible::line(&request.ask.line)) }
                             }
                             div.where { (state_pill(request)) }
-                            @if let Some(note) = &request.note { p.small { (prose(note)) } }
+                            @if let Some(note) = &request.note { p.small.note { (prose(note)) } }
                         }
                     }
                 }

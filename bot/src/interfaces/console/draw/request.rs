@@ -15,11 +15,11 @@ use crate::{
     interfaces::console::address,
 };
 use actions::words;
-use heal::react::incident_of;
+use heal::{incident::Incident, react::incident_of};
 use jiff::Timestamp;
 use ledger::{
-    Decision, Entry, MaskedPlan, MaskedStep, Place, Request, RequestId, RequestView, Step, StepState, Target,
-    Verdict,
+    Decision, Entry, IncidentId, MaskedPlan, MaskedStep, Place, Request, RequestId, RequestView, Risk, Step,
+    StepState, Target, Verdict,
 };
 use maud::{Markup, html};
 
@@ -33,8 +33,8 @@ pub fn row(request: &Request, production: bool) -> Markup {
             div.where { (state_pill(request)) (cluster_badge(&request.plan.target.cluster, production)) }
             p.small {
                 "requested by " (visible::line(&request.ask.person.0)) " · " (time(request.created_at)) " · " code.id data-copy { (request.id.short()) }
-                @if let Some(note) = &request.note { " · " (prose(note)) }
             }
+            @if let Some(note) = &request.note { p.small.note { (prose(note)) } }
         }
     }
 }
@@ -91,7 +91,7 @@ pub fn request(
             }
             section aria-labelledby="entries" {
                 h2 id="entries" { "Audit log" }
-                (self::entries(entries, &[]))
+                (self::entries(entries, &[], &[]))
             }
         }
     }
@@ -227,7 +227,11 @@ fn plan(plan: &MaskedPlan, with_diff: bool) -> Markup {
             h2 id="plan" { "Plan" }
             dl.facts {
                 div { dt { "Target" } dd { (visible::line(&plan.target.to_string())) } }
-                div { dt { "Risk" } dd { (plan.risk) } }
+                div { dt { "Risk" } dd {
+                    (plan.risk) ": " (risk_meaning(plan.risk))
+                    p.small { "The risk depends on the action and its impact." }
+                    p.small { "The policy can require more approvals for a higher risk." }
+                } }
                 div { dt { "Impact" } dd {
                     (plan.blast.words())
                     @for budget in &plan.blast.budgets { br; "Disruption budget " (visible::line(budget)) }
@@ -244,6 +248,14 @@ fn plan(plan: &MaskedPlan, with_diff: bool) -> Markup {
             h3 { "Undo" }
             @if plan.undo.is_empty() { p { "This change cannot be undone." } } @else { (steps("undo", &plan.undo, &plan.target)) }
         }
+    }
+}
+
+fn risk_meaning(risk: Risk) -> &'static str {
+    match risk {
+        Risk::Low => "no interruption is expected",
+        Risk::Medium => "a mistake can interrupt part of a workload",
+        Risk::High => "a mistake can interrupt a whole workload, weaken security, or be permanent",
     }
 }
 
@@ -266,9 +278,23 @@ fn steps(key: &str, steps: &[MaskedStep], target: &Target) -> Markup {
     }
 }
 
+/// Returns the incident that an entry of the audit log is about.
+pub fn incident_of_entry(entry: &Entry) -> Option<IncidentId> {
+    entry.body["incident"].as_str()?.parse().ok()
+}
+
+fn incident_link(incident: &Incident) -> Markup {
+    let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
+    html! {
+        p { a href={ "/incidents/" (incident.id) } { (visible::line(&names.join(", "))) } }
+        p.small { (visible::line(&incident.group.to_string())) }
+    }
+}
+
 /// Lists entries of the audit log with their position in the hash chain. An entry about one of
-/// `requests` names its change and target, and an entry about a query names the command.
-pub fn entries(entries: &[Entry], requests: &[Request]) -> Markup {
+/// `requests` names its change and target, and an entry about a query names the command. An entry
+/// about one of `incidents` links to it.
+pub fn entries(entries: &[Entry], requests: &[Request], incidents: &[Incident]) -> Markup {
     html! {
         div.scroll tabindex="0" role="group" aria-label="audit log entries" {
             table.entries.rows {
@@ -278,6 +304,8 @@ pub fn entries(entries: &[Entry], requests: &[Request]) -> Markup {
                 } }
                 tbody {
                     @for entry in entries {
+                        @let about = incident_of_entry(entry);
+                        @let incident = incidents.iter().find(|one| Some(one.id) == about);
                         tr data-entry=(entry.id) {
                             td { @match entry.seq {
                                 Some(seq) => span.sealed title="sealed into the hash chain" { "#" (seq) },
@@ -295,6 +323,7 @@ pub fn entries(entries: &[Entry], requests: &[Request]) -> Markup {
                                 } @else if let (None, Some(line)) = (entry.request, entry.body["line"].as_str()) {
                                     p.small { (visible::line(line)) }
                                 }
+                                @if let Some(incident) = incident { (incident_link(incident)) }
                             }
                             td { (visible::line(&entry.actor)) }
                             td { details data-keep={ "entry-" (entry.id) } {

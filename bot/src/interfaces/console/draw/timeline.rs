@@ -3,7 +3,7 @@
 use super::incident;
 use super::parts::{local, time};
 use crate::{cards::visible, timeline::Moment};
-use heal::incident::{Handling, Incident};
+use heal::incident::{Handling, Incident, Silence};
 use ledger::RequestId;
 use maud::{Markup, html};
 
@@ -12,6 +12,7 @@ pub struct Happened {
     pub incidents: Vec<(Incident, Handling)>,
     /// Requests that need an approval.
     pub awaiting: Vec<RequestId>,
+    pub silences: Vec<Silence>,
     pub moments: Vec<Moment>,
     pub is_production: bool,
 }
@@ -22,7 +23,11 @@ impl Happened {
             @if !self.incidents.is_empty() {
                 section aria-labelledby="incidents" {
                     h2 id="incidents" { "Open incidents" }
-                    ol.requests { @for (one, handling) in &self.incidents { (incident::row(one, handling, self.is_production, &self.awaiting)) } }
+                    ol.requests {
+                        @for (one, handling) in &self.incidents {
+                            (incident::row(one, handling, self.is_production, &self.awaiting, &self.silences))
+                        }
+                    }
                 }
             }
             section aria-labelledby="timeline" {

@@ -66,7 +66,8 @@ pub fn message(card: &Card, address: impl Fn(&str) -> String, picture: Option<&S
     if let Some(text) = &card.text {
         drawing.paragraph(text, TEXT_ROOM);
     }
-    let (points, details) = card.fields.split_at(card.points());
+    let fields = card.fields_without_log();
+    let (points, details) = fields.split_at(card.points());
     drawing.fields(points);
     drawing.buttons(card, &address);
     if let Some(incident) = card.short_incident() {
@@ -83,6 +84,9 @@ pub fn message(card: &Card, address: impl Fn(&str) -> String, picture: Option<&S
         drawing.links(table, &address);
     }
     drawing.picture(card, picture);
+    if let Some(field) = card.log_field() {
+        drawing.fields(std::slice::from_ref(field));
+    }
     if let Some(code) = &card.code {
         drawing.code(
             &code.text,
