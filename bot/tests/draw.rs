@@ -332,6 +332,17 @@ fn incident_with_fix(request: Request, rests: Option<&str>) -> Card {
 }
 
 #[test]
+fn a_fix_in_another_namespace_needs_more_rights_and_is_not_named_after_its_target() {
+    let object = ObjectRef::new("apps/v1", "Deployment", Some("payroll"), "salaries");
+    let steps = vec![Step::Patch { object, kind: PatchKind::Merge, body: json!({}) }];
+    let diff = "-  image: secret/merger:1\n+  image: secret/merger:2\n".into();
+    let plan = testing::shown(&Plan { steps, diff, ..plan() }).plan;
+    let request = Request { plan, ..request(ask(), needs(1, false)) };
+    assert!(!draw::title(&request).contains("Update checkout"));
+    assert_eq!(incident_with_fix(request, None).guard.fix.unwrap().scope, Scope::AllNamespaces);
+}
+
+#[test]
 fn an_incident_says_that_its_fix_needs_an_approval() {
     let card = incident_with_fix(request(ask(), needs(1, false)), None);
     assert_eq!(card.status.as_deref(), Some("Needs approval"));

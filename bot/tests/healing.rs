@@ -180,7 +180,7 @@ async fn nothing_is_healed_during_maintenance_until_somebody_ends_it() {
         let reply = answer_line(&env.app, RequestId::new(), &actor, None, line, line, env.now).await;
         format!("{:?}", reply.unwrap())
     };
-    let begin = "maintenance 2h -c dead --why \"database upgrade\"";
+    let begin = "maintenance 2h -c dead --why \"database upgrade to postgres://app:hunter22@db\"";
     let refused = say(&env, "joe", begin).await;
     assert!(refused.contains("Ask someone of sre."), "{refused}");
     assert!(say(&env, "bob", begin).await.contains("Maintenance of dead"));
@@ -202,7 +202,9 @@ async fn nothing_is_healed_during_maintenance_until_somebody_ends_it() {
     assert!(say(&env, "bob", "maintenance --end -c dead").await.contains("There is no maintenance"));
     assert!(say(&env, "bob", "calendar").await.contains("Nothing is planned"));
     let filter = EntryFilter { kind: Some("maintenance.".into()), limit: 9, ..EntryFilter::default() };
-    assert_eq!(env.app.ledger.entries(&filter).await.unwrap().len(), 4);
+    let entries = env.app.ledger.entries(&filter).await.unwrap();
+    assert_eq!(entries.len(), 4);
+    assert!(!format!("{entries:?}{bob}").contains("hunter22"), "the reason keeps no secret");
 
     let later = say(&env, "bob", "maintenance 1h --at \"in 2h\" -c dead --why \"new disks\"").await;
     assert!(later.contains("2026-03-01 14:10:00 UTC"), "{later}");

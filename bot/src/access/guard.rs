@@ -116,6 +116,15 @@ pub fn requests(cluster: &str) -> Access {
     Access { query: "describe".into(), cluster: cluster.into(), scope: Scope::AllNamespaces }
 }
 
+/// The permission to read a request on the card of an incident. If its plan has objects in several
+/// namespaces, readers need the permission for all namespaces.
+pub fn fix(request: &Request) -> Access {
+    match Guard::request(request).needs.as_slice() {
+        [only] => only.clone(),
+        _ => requests(&request.plan.target.cluster),
+    }
+}
+
 /// The permission to see a cluster's name and health.
 pub fn cluster(name: &str) -> Access {
     Access { query: CLUSTERS.into(), cluster: name.into(), scope: Scope::Cluster }

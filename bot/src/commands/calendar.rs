@@ -1,6 +1,6 @@
 //! The commands `calendar` and `maintenance`.
 
-use super::grammar::{AT, CLUSTER, NAMESPACE, OwnLine, WHY};
+use super::grammar::{AT, CLUSTER, NAMESPACE, OwnLine};
 use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::Guard;
 use crate::app::App;
@@ -77,7 +77,7 @@ pub async fn maintenance(app: &App, caller: &Caller, line: &OwnLine) -> CommandR
     let lasts = line.matches.get_one::<SignedDuration>("lasts").copied().unwrap_or_default();
     let planned = line.matches.get_one::<PlannedStart>(AT).map(|at| policy.planned_start(*at, caller.now));
     let from = planned.transpose()?.unwrap_or(caller.now);
-    let (why, by) = (text(WHY).unwrap_or_default(), &caller.who.person.0);
+    let (why, by) = (line.why().unwrap_or_default(), &caller.who.person.0);
     let silence = Silence::new(Uuid::now_v7(), matcher, from, lasts, by, &why)
         .map_err(|refusal| wrong("Cannot announce this maintenance".into(), refusal.to_string()))?;
     let entry = entry(caller, "maintenance.announced", &silence);

@@ -1,7 +1,7 @@
 //! Decisions about a request, typed or clicked: `approve`, `deny`, `cancel`, `retry`, `skip` and
 //! `undo`.
 
-use super::grammar::{OwnLine, WHY};
+use super::grammar::OwnLine;
 use super::reply::{Caller, CommandResult, Reply};
 use super::requests::named;
 use super::undo;
@@ -18,7 +18,7 @@ pub async fn typed_vote(app: &App, caller: &Caller, line: &OwnLine, verdict: Ver
         verdict,
         // Without a digest, the vote applies to the current plan.
         digest: None,
-        reason: line.text(WHY).map(String::from),
+        reason: line.why(),
         typed: line.text("typed").map(String::from),
     };
     Ok(vote(app, &ballot, caller.now).await?)
@@ -27,13 +27,13 @@ pub async fn typed_vote(app: &App, caller: &Caller, line: &OwnLine, verdict: Ver
 /// Handles `cancel <ID>`.
 pub async fn typed_cancel(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let request = named(app, caller, line).await?;
-    Ok(cancel(app, &caller.actor, request, line.text(WHY), caller.now).await?)
+    Ok(cancel(app, &caller.actor, request, line.why().as_deref(), caller.now).await?)
 }
 
 /// Handles `retry <ID>`, `skip <ID>` and `undo <ID>`.
 pub async fn typed_answer(app: &App, caller: &Caller, line: &OwnLine, choice: RunChoice) -> CommandResult {
     let request = named(app, caller, line).await?;
-    let reply = answer(app, &caller.actor, request, choice, None, line.text(WHY), caller.now).await?;
+    let reply = answer(app, &caller.actor, request, choice, None, line.why().as_deref(), caller.now).await?;
     if choice == RunChoice::Undo
         && matches!(reply, Reply::Refused(_))
         && let Some(view) = app.view_for(&caller.who, request, caller.now).await?

@@ -1,6 +1,6 @@
 //! The commands about incidents: `incidents`, `incident <ID>`, `take`, `silence` and `unblock`.
 
-use super::grammar::{OwnLine, WHY};
+use super::grammar::OwnLine;
 use super::intervene::{self, intervene, no_such};
 use super::line::only_one;
 use super::reply::{Caller, CommandResult, Reply, Stop};
@@ -92,7 +92,7 @@ pub async fn take(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
 pub async fn silence(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let lasts = line.matches.get_one::<SignedDuration>("lasts").copied();
     let lasts = lasts.unwrap_or(SignedDuration::from_hours(1));
-    let why = line.text(WHY).unwrap_or_default().to_string();
+    let why = line.why().unwrap_or_default();
     let id = named(app, caller, line).await?;
     let intervention = match line.matches.get_flag("end") {
         true => Intervention::EndSilence,

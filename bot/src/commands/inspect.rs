@@ -1,6 +1,6 @@
 //! The commands `inspect` and `inspect accept`.
 
-use super::grammar::{CLUSTER, OwnLine, WHY};
+use super::grammar::{CLUSTER, OwnLine};
 use super::line::context;
 use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::findings::access;
@@ -99,7 +99,7 @@ pub async fn accept_finding(app: &App, caller: &Caller, line: &OwnLine) -> Comma
         &app.labels(&cluster),
         caller.now,
     )?;
-    let why = line.text(WHY).unwrap_or_default().to_string();
+    let why = line.why().unwrap_or_default();
     let until = caller.now + lasts;
     let accepted = Accepted { finding: found.id, by: caller.who.person.clone(), why, until };
     let what = format!("{title}: {}", found.place());

@@ -64,7 +64,8 @@ fn apply(
         Intervention::TakeOver => (incident.take(person, now)?, entry("incident.taken", by_person), vec![]),
         Intervention::HandBack => (incident.give_back()?, entry("incident.given_back", by_person), vec![]),
         Intervention::Silence { lasts, why } => {
-            let silence = Silence::new(Uuid::now_v7(), matcher(&incident.group), now, *lasts, person, why)?;
+            let silence =
+                Silence::new(Uuid::now_v7(), Matcher::of(&incident.group), now, *lasts, person, why)?;
             let body = json!({ "incident": id, "silence": silence });
             (incident, entry("incident.silenced", body), vec![silence])
         }
@@ -101,23 +102,8 @@ pub fn silence_of<'a>(group: &Group, silences: &'a [Silence]) -> Option<&'a Sile
 }
 
 fn silences_of<'a>(group: &Group, silences: &'a [Silence]) -> impl Iterator<Item = &'a Silence> + use<'a> {
-    let own = matcher(group);
+    let own = Matcher::of(group);
     silences.iter().filter(move |silence| silence.matcher == own)
-}
-
-/// Returns a matcher for all events about a target.
-fn matcher(group: &Group) -> Matcher {
-    let cluster = group.cluster().map(String::from);
-    let namespace = group.namespace().map(String::from);
-    match group {
-        Group::Workload { workload, .. } => {
-            Matcher { cluster, namespace, workload: Some(workload.name.clone()), ..Matcher::default() }
-        }
-        Group::Node { node, .. } => Matcher { cluster, node: Some(node.clone()), ..Matcher::default() },
-        Group::Name { name, .. } => {
-            Matcher { cluster, namespace, name: Some(name.clone()), ..Matcher::default() }
-        }
-    }
 }
 
 /// Unblocks rules for a target, so that they may act on it again. Unblocks all rules, or only

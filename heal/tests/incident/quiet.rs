@@ -1,7 +1,7 @@
 //! Tests silences, and the inhibition of alerts while their node is down.
 
 use super::*;
-use heal::incident::{LONGEST_SILENCE, Matcher, Silence, hides};
+use heal::incident::{Group, LONGEST_SILENCE, Matcher, Silence, hides};
 
 fn silence(matcher: Matcher, lasts: SignedDuration) -> Result<Silence, String> {
     Silence::new(Uuid::from_u128(1), matcher, at(0), lasts, "ann", "release")
@@ -9,7 +9,7 @@ fn silence(matcher: Matcher, lasts: SignedDuration) -> Result<Silence, String> {
 }
 
 fn of_workload(name: &str) -> Matcher {
-    Matcher { workload: Some(name.into()), namespace: Some("shop".into()), ..Matcher::default() }
+    Matcher::of(&Group::of(&firing("A", name, 0)))
 }
 
 #[test]
@@ -20,6 +20,15 @@ fn a_silence_covers_matching_events_until_it_ends() {
     assert!(!silence.covers(&event, at(600)) && !silence.covers(&event, at(-1)));
     assert!(!silence.covers(&firing("A", "cart", 0), at(0)));
     stored(&silence);
+}
+
+#[test]
+fn the_silence_of_an_incident_without_a_cluster_or_namespace_covers_no_other_incident() {
+    let (event, hour) = (firing("A", "checkout", 0), SignedDuration::from_hours(1));
+    let own = of_workload("checkout");
+    for wide in [Matcher { cluster: None, ..own.clone() }, Matcher { namespace: None, ..own }] {
+        assert!(!silence(wide, hour).unwrap().covers(&event, at(0)));
+    }
 }
 
 #[test]

@@ -5,7 +5,6 @@ use crate::{
     access::guard::{self, Guard},
     cards::card::{Button, Card, Code, FIX, LOG_OF, StepLine, Table, Tone},
 };
-use actions::policy::Access;
 use heal::{
     event::Event,
     incident::{Alert, End, Handling, HealingResult, Incident, Task},
@@ -74,7 +73,7 @@ pub fn incident(
         digest: Some("0".repeat(64)),
         finished: incident.end.is_some(),
         guard: Guard {
-            fix: request.map(|view| Access::describe(&view.request.plan.target)),
+            fix: request.map(|view| guard::fix(&view.request)),
             ..Guard::incident(&incident.group)
         },
         ..Card::titled(tone(incident, handling, fix), format!("{} at {place}", names.join(", ")))

@@ -16,7 +16,8 @@ pub fn title(request: &Request) -> String {
 
 /// Returns the change of versions if the plan replaces one image, or `None` for other plans.
 pub(super) fn image_change(plan: &MaskedPlan) -> Option<String> {
-    if plan.flow.each {
+    // A runbook can change the image of another object than its target.
+    if plan.flow.each || plan.changed().len() > 1 {
         return None;
     }
     let images = |sign: char| -> Vec<&str> {

@@ -113,6 +113,11 @@ impl OwnLine {
     pub fn text(&self, name: &str) -> Option<&str> {
         self.matches.try_get_one::<String>(name).ok().flatten().map(String::as_str)
     }
+
+    /// Returns the reason without secrets, because the audit log keeps it for ever.
+    pub fn why(&self) -> Option<String> {
+        self.text(WHY).map(actions::secret::hide_typed)
+    }
 }
 
 /// Maximum number of mistakes to correct in one command. Each mistake can hide another one.

@@ -1,5 +1,6 @@
 //! Silences that people set in chat. Every silence ends.
 
+use super::group::Group;
 use super::refusal::IncidentRefusal;
 use crate::event::Event;
 use jiff::{SignedDuration, Timestamp};
@@ -10,7 +11,7 @@ use uuid::Uuid;
 /// Maximum length of a silence. An alert that needs a longer silence should be fixed or deleted.
 pub const LONGEST_SILENCE: SignedDuration = SignedDuration::from_hours(7 * 24);
 
-/// Which events a silence covers. An event must match every field that is set.
+/// Which events a silence covers: those of one incident, or of a whole cluster or namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Matcher {
@@ -19,6 +20,23 @@ pub struct Matcher {
     pub namespace: Option<String>,
     pub workload: Option<String>,
     pub node: Option<String>,
+}
+
+impl Matcher {
+    /// Returns a matcher for all events about a target.
+    pub fn of(group: &Group) -> Matcher {
+        let cluster = group.cluster().map(String::from);
+        let namespace = group.namespace().map(String::from);
+        match group {
+            Group::Workload { workload, .. } => {
+                Matcher { cluster, namespace, workload: Some(workload.name.clone()), ..Matcher::default() }
+            }
+            Group::Node { node, .. } => Matcher { cluster, node: Some(node.clone()), ..Matcher::default() },
+            Group::Name { name, .. } => {
+                Matcher { cluster, namespace, name: Some(name.clone()), ..Matcher::default() }
+            }
+        }
+    }
 }
 
 /// During a silence, incidents still open and close, but Petrel submits no requests for them and
@@ -87,15 +105,14 @@ impl Silence {
 
     /// Whether the silence covers this event at `now`.
     pub fn covers(&self, event: &Event, now: Timestamp) -> bool {
-        let fits = |wanted: &Option<String>, attribute: &str| {
-            wanted.as_deref().is_none_or(|wanted| wanted == event.text(attribute, None))
+        let is_covered = match self.maintenance() {
+            Some((cluster, namespace)) => {
+                cluster == event.text("cluster", None)
+                    && namespace.is_none_or(|namespace| namespace == event.text("namespace", None))
+            }
+            // A missing cluster or namespace is no wildcard. The policy has allowed only this target.
+            None => self.matcher == Matcher::of(&Group::of(event)),
         };
-        let Matcher { name, cluster, namespace, workload, node } = &self.matcher;
-        (self.from..self.until).contains(&now)
-            && fits(name, "name")
-            && fits(cluster, "cluster")
-            && fits(namespace, "namespace")
-            && fits(workload, "workload")
-            && fits(node, "node")
+        is_covered && (self.from..self.until).contains(&now)
     }
 }
