@@ -182,8 +182,8 @@ async fn a_request_for_the_current_state_changes_nothing() {
     let id = env.ask("scale deploy/checkout 3").await;
     env.deployment("checkout", 3).await;
     let _runner = env.runner("w1").await;
-    let note = env.ends(id, RequestState::Failed).await;
-    assert!(note.contains("nothing was done") && note.contains("nothing to do"), "{note}");
+    let note = env.ends(id, RequestState::Cancelled).await;
+    assert!(note.starts_with("no longer needed: "), "{note}");
 }
 
 #[tokio::test]

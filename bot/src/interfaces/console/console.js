@@ -41,7 +41,9 @@
     }
     let focus = null;
     for (const form of all("form[data-button]", old)) {
-      const same = find(`form[data-button="${CSS.escape(form.dataset.button)}"]`, fresh);
+      // A page can show several requests with the same buttons.
+      const request = (one) => one.elements.namedItem("request").value;
+      const same = all(`form[data-button="${CSS.escape(form.dataset.button)}"]`, fresh).find((one) => request(one) === request(form));
       if (!same) continue;
       for (const field of all("input:not([type=hidden]), button", form)) {
         const twin = same.elements.namedItem(field.name);
@@ -287,9 +289,15 @@
       });
       stream.addEventListener("menu", (event) => showMenu(parse(JSON.parse(event.data).html)));
     };
-    // Hidden tabs close their connections, because browsers allow only few per server. For
-    // notifications, one hidden tab keeps its connection: the one that holds the lock.
+    // Hidden tabs close their connections, because browsers allow only few per server. One hidden
+    // tab keeps its connection: the one that holds the lock. Without https, there are no locks.
     let leave = null, waits = false;
+    // The other hidden tabs connect briefly, to update the number in their title.
+    setInterval(() => {
+      if (!document.hidden || leave) return;
+      open();
+      stream.addEventListener("menu", close);
+    }, 30000);
     const wait = () => new Promise((done) => {
       waits = false;
       if (!document.hidden) return done();
@@ -301,7 +309,7 @@
       leave = null;
       if (!document.hidden) return open();
       close();
-      if (!notifies() || waits) return;
+      if (!navigator.locks || waits) return;
       waits = true;
       navigator.locks.request("petrel-notifications", wait);
     };
