@@ -183,6 +183,20 @@ impl App {
         Ok(shown)
     }
 
+    /// Returns the changes shortly before an incident, newest first. Like [`Guard::past`] on its
+    /// card, returns none unless `who` may read all changes around the incident.
+    pub async fn changes_before_for(
+        &self,
+        who: &Who,
+        incident: &Incident,
+        now: Timestamp,
+    ) -> Result<Vec<Moment>, LedgerError> {
+        let (before, since) = changes_around_incident(&self.ledger, incident).await?;
+        let may = |access: &Access| self.may_query(who, access, now).is_ok();
+        let is_readable = before.iter().chain(&since).all(|moment| moment.guard.needs.iter().all(may));
+        Ok(if is_readable { before } else { Vec::new() })
+    }
+
     /// Adds the approvers of a request to the name of its requester: `healer, approved by ann`.
     pub async fn with_approvers(&self, requester: &str, id: RequestId) -> Result<String, LedgerError> {
         let approvers = self.ledger.view(id).await?.as_ref().and_then(draw::approved_by);
@@ -191,7 +205,7 @@ impl App {
 }
 
 /// Returns the newest changes in the hour before an incident and the newest changes since its
-/// start, for its card. Omits fixes by rules, which the card shows elsewhere.
+/// start, for its card and page. Omits fixes by rules, which the card shows elsewhere.
 pub async fn changes_around_incident(
     ledger: &Ledger,
     incident: &Incident,

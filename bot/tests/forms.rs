@@ -1,7 +1,7 @@
 //! Tests the console's forms, pages and hints with a cluster that responds.
 
 use crate::browser::Browser;
-use crate::environment::{Environment, ROOM};
+use crate::environment::{Environment, POLICY, ROOM};
 use bot::serve;
 use ledger::testing::eventually;
 use serde_json::json;
@@ -59,6 +59,18 @@ async fn a_dry_run_from_a_form_posts_nothing_in_the_room() {
     let filter = ledger::RequestFilter { limit: 10, ..ledger::RequestFilter::default() };
     let requests = env.app.ledger.requests(&filter).await.unwrap();
     assert!(requests.len() == 1 && requests[0].ask.place.is_none(), "no room gets the card");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_form_without_a_needed_reason_is_shown_again() {
+    let policy = POLICY.replace("[\"restart\"], ", "[\"restart\"], needs_why = true, ");
+    let env = Environment::under(&policy, "forms_why", &format!("{ROOM}{ANN}")).await;
+    let ann = Browser::sign_in(serve::router(env.app.clone()), "ann").await;
+    let csrf = ann.csrf().await;
+    let own = [("csrf", csrf.as_str()), ("form_key", "k0123456789"), ("form_room", "ops")];
+    let given = [("target", "deploy/checkout"), ("namespace", "shop"), ("cluster", "prod-eu")];
+    let page = ann.post("/commands/restart", &[&own[..], &given].concat(), "text/html").await.text;
+    assert!(page.contains("Needs a reason") && page.contains("data-command=\"restart\""), "{page}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

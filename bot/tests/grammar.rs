@@ -110,6 +110,16 @@ fn break_glass_goes_before_an_action_and_needs_a_reason() {
     assert!(wrong("break-glass restart deploy/checkout -n shop -c prod-eu").contains("--why"));
     assert!(wrong("break-glass restart deploy/checkout -n shop -c prod-eu --why ' '").contains("reason"));
     assert!(wrong("break-glass get pods").contains("there is no command 'get'"));
+    assert!(wrong("break-glass").contains("Put it before any command that changes something."));
+}
+
+#[test]
+fn an_unknown_command_of_kubectl_is_named_by_its_verb() {
+    for line in ["kubectl edit deploy/cart", "kubectl -n shop edit deploy/cart"] {
+        let told = wrong(line);
+        assert!(told.contains("Petrel has no `edit`") && told.contains("`apply`"), "{told}");
+    }
+    assert!(wrong("kubectl -n shop port-forward web 80").contains("there is no command 'port-forward'"));
 }
 
 #[test]

@@ -17,7 +17,8 @@ use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() {
-    let env = Environment::with("timeline", ROOM).await;
+    let ann = "[[console.person]]\nperson = \"ann\"\ntoken_env = \"ann\"\n";
+    let env = Environment::with("timeline", &format!("{ROOM}{ann}")).await;
     env.is_known().await;
     let mut checkout = env.object("apps/v1", "Deployment", "checkout");
     checkout["spec"]["template"]["spec"]["containers"][0]["image"] = "shop/checkout:broken".into();
@@ -41,6 +42,11 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
         ["Roll back", "Restart", "Show logs", "Show deployment", "Take over", "Silence for 1 h", "Details"];
     assert_eq!(labels, usual);
     assert_eq!(card.buttons[3].link.as_deref(), Some("/clusters/prod-eu/shop/deployment/checkout"));
+
+    let ann = Browser::sign_in(bot::serve::router(env.app.clone()), "ann").await;
+    let page = ann.get(&format!("/incidents/{id}")).await.text;
+    assert!(page.contains("</code>: Sick at shop/Deployment checkout</h1>"), "{page}");
+    assert!(page.contains("broken (by deploy-pipeline)</span>") && page.contains("Change: "), "{page}");
 
     env.post("ann", card.buttons[1].line.as_deref().unwrap()).await;
     let wanted = ["shop/checkout:broken", "restart Deployment checkout", "Incident Sick"];

@@ -180,7 +180,11 @@ fn fields(kind: &str, object: &Value, printed: &Table, now: Timestamp) -> Vec<(S
         _ => {
             // Add the columns of `get`, with readable labels.
             for (label, value) in printed.first() {
-                if !matches!(label, "NAME" | "AGE" | "IMAGES") {
+                if (kind, label) == ("Deployment", "READY")
+                    && let Some(rollout) = unfinished_rollout(object)
+                {
+                    add("Ready", format!("{value}, {rollout}"));
+                } else if !matches!(label, "NAME" | "AGE" | "IMAGES") {
                     add(&capitalised(label), value.into());
                 }
             }
@@ -204,6 +208,31 @@ fn fields(kind: &str, object: &Value, printed: &Table, now: Timestamp) -> Vec<(S
         add(&format!("Condition {}", text(&condition["type"])), status);
     }
     fields
+}
+
+/// Describes the rollout of a Deployment that still has old pods. These count as ready, and so can
+/// hide a release that crashes.
+fn unfinished_rollout(deployment: &Value) -> Option<String> {
+    let status = &deployment["status"];
+    let count = |field: &str| status[field].as_u64().unwrap_or(0);
+    let (all, new) = (count("replicas"), count("updatedReplicas"));
+    if new >= all {
+        return None;
+    }
+    let state = if deployment["spec"]["paused"] == true {
+        "paused"
+    } else if items(&status["conditions"]).any(|one| one["reason"] == "ProgressDeadlineExceeded") {
+        "stuck"
+    } else {
+        "in progress"
+    };
+    // The status does not say whether the pods that are not ready are new or old.
+    let not_ready = match all.saturating_sub(count("readyReplicas")) {
+        0 => String::new(),
+        1 => ", 1 pod is not ready".into(),
+        many => format!(", {many} pods are not ready"),
+    };
+    Some(format!("rollout {state}: {new} new and {} old{not_ready}", all - new))
 }
 
 /// Returns the reason and the message of a state, such as `CrashLoopBackOff: back-off 5m0s`.
@@ -336,6 +365,19 @@ mod tests {
         let deployment = json!({"spec": {"template": {"spec": {"containers": [{"name": "app", "env": [{"name": "API_TOKEN", "value": "abc123"}, {"name": "LEVEL", "value": "info"}]}]}}}});
         let shown = spec_section("Deployment", &deployment).unwrap();
         assert!(shown.contains("info") && shown.contains("(hidden)") && !shown.contains("abc123"), "{shown}");
+    }
+
+    #[test]
+    fn the_first_field_of_a_deployment_names_an_unfinished_rollout() {
+        let printed = Table { header: vec!["READY".into()], rows: vec![vec!["2/2".into()]] };
+        let first = |status: &Value| {
+            fields("Deployment", &json!({"status": status}), &printed, Timestamp::UNIX_EPOCH).remove(0).1
+        };
+        assert_eq!(first(&json!({"replicas": 2, "updatedReplicas": 2, "readyReplicas": 2})), "2/2");
+        let mut status = json!({"replicas": 3, "updatedReplicas": 1, "readyReplicas": 2});
+        assert_eq!(first(&status), "2/2, rollout in progress: 1 new and 2 old, 1 pod is not ready");
+        status["conditions"] = json!([{"type": "Progressing", "reason": "ProgressDeadlineExceeded"}]);
+        assert!(first(&status).starts_with("2/2, rollout stuck: "));
     }
 
     #[test]

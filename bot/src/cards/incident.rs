@@ -186,7 +186,7 @@ fn with_past(
 ) -> Card {
     let line = |moment: &Moment| {
         let distance = incident.times.began.duration_since(moment.at).as_secs();
-        let when = if distance < 0 { "later" } else { "before" };
+        let when = if distance < 0 { "later" } else { "earlier" };
         let by = moment.by.as_ref().map(|by| format!(" (by {by})")).unwrap_or_default();
         // Omit the progress of a running change, because the card may not be updated when the
         // change ends.
@@ -282,7 +282,7 @@ mod tests {
         assert_eq!(
             fields,
             [
-                "Changed shortly before: 10 min before: drain n1: succeeded (by ann)",
+                "Changed shortly before: 10 min earlier: drain n1: succeeded (by ann)",
                 "Changed since: 60 s later: rollback cart (by bob)",
                 "Helped before: restart (3 of 4 times, last at 2027-01-14 08:00:00 UTC)\n\
                  rollback (1 of 1 times, last for Deployment web at 2027-01-14 08:00:00 UTC)",

@@ -240,7 +240,7 @@ async fn one_person_requests_another_approves_and_both_see_the_result() {
 }
 
 #[tokio::test]
-async fn a_hidden_tab_notifies_people_who_want_that() {
+async fn a_hidden_tab_counts_requests_and_notifies_people_who_want_that() {
     let Some(bob) = Browser::start(1280, 900, false).await else { return };
     let env = Environment::with(1).await.expect("an environment");
     env.cluster.deployment("checkout", 2).await.expect("a deployment");
@@ -250,6 +250,11 @@ async fn a_hidden_tab_notifies_people_who_want_that() {
     let record = "window.told = []; const real = Notification; \
         window.Notification = class extends real { constructor(...all) { super(...all); told.push(all[0]); } }";
     bob.client.execute(record, Vec::new()).await.expect("a script");
+    bob.client.minimize_window().await.expect("a hidden tab");
+    env.api("ann").insist("count", &format!("pause deploy/checkout{}", env.at())).await;
+    let counts = || async { bob.client.title().await.ok()?.starts_with("(1) ").then_some(()) };
+    wait::until("a number in the title", counts).await;
+    bob.client.maximize_window().await.expect("a visible tab");
     bob.press("[data-notify]").await;
     bob.client.minimize_window().await.expect("a hidden tab");
     env.api("ann").insist("notify", &format!("scale deploy/checkout 3{}", env.at())).await;

@@ -182,6 +182,12 @@ pub fn translate(words: &[Word]) -> Option<Vec<String>> {
     (texts != typed).then_some(texts)
 }
 
+/// Returns the words after `kubectl` and its leading options. Returns `None` for other commands.
+pub fn after_kubectl(words: &[Word]) -> Option<&[Word]> {
+    let (_, rest) = words.split_first().filter(|(first, _)| is_kubectl(&first.text))?;
+    rest.get(options(rest)..)
+}
+
 /// Returns advice for input that Petrel does not support, such as pipes, `ssh` or @mentions.
 pub fn advice(words: &[Word]) -> Option<&'static str> {
     if words.iter().any(|word| word.text == "|") {
@@ -189,7 +195,7 @@ pub fn advice(words: &[Word]) -> Option<&'static str> {
             "Petrel has no pipes. `find TEXT` searches objects, and `events --text` searches events.",
         );
     }
-    let mut texts = words.iter().map(|word| word.text.as_str()).skip_while(|text| is_kubectl(text));
+    let mut texts = after_kubectl(words).unwrap_or(words).iter().map(|word| word.text.as_str());
     let (first, second) = (texts.next()?.to_ascii_lowercase(), texts.next().unwrap_or_default());
     match first.as_str() {
         "resolve" | "close" => Some(
@@ -200,6 +206,10 @@ pub fn advice(words: &[Word]) -> Option<&'static str> {
         "delete" if !matches!(second, "pods" | "po") && joined("delete", second).is_none() => Some(
             "Petrel has no general `delete`. `delete-pod NAME` deletes a pod, and `scale deploy/NAME 0` \
              stops a workload.",
+        ),
+        "edit" => Some(
+            "Petrel has no `edit`. `apply` changes an object with a manifest. In the console, the form of \
+             `apply` has an editor.",
         ),
         "use" | "config" | "kubectx" | "kubens" => {
             Some("Petrel has no current context. Name the cluster and namespace with `-c` and `-n`.")

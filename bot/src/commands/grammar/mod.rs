@@ -228,6 +228,7 @@ fn understand(
         .kind()
     {
         clap::error::ErrorKind::DisplayHelp
+        | clap::error::ErrorKind::MissingSubcommand
         | clap::error::ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             let topic = texts.iter().find(|text| entry(text).is_some()).cloned();
             ParseFailure::Help(topic.or_else(|| (texts[0] == BREAK_GLASS).then(|| BREAK_GLASS.to_string())))

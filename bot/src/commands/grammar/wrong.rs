@@ -255,7 +255,9 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
             let typed = context(ContextKind::InvalidSubcommand).into_iter().next().unwrap_or_default();
             let all = entries();
             let names = all.iter().map(|entry| entry.name()).chain([BREAK_GLASS]);
-            let wrong = Wrong::at(&typed, words, format!("there is no command '{typed}'"));
+            let verb = habit::after_kubectl(words).and_then(|rest| rest.first());
+            let verb = verb.map_or(typed.as_str(), |word| word.text.as_str());
+            let wrong = Wrong::at(verb, words, format!("there is no command '{verb}'"));
             if let Some(advice) = habit::advice(words) {
                 // The first sentence of the advice is the heading.
                 return match advice.split_once(". ") {
@@ -263,7 +265,7 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
                     None => wrong.hint(advice.into()),
                 };
             }
-            let near = completed(&typed, names.clone()).or_else(|| nearest(&typed, names));
+            let near = completed(verb, names.clone()).or_else(|| nearest(verb, names));
             match (habit::translate(words), near) {
                 (Some(texts), _) if habit::is_kubectl(&typed) || typed == "helm" || typed == "rollout" => {
                     let message = "Petrel has its own command for this".into();
@@ -272,7 +274,7 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
                 (Some(texts), _) => {
                     Wrong { near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }
                 }
-                (None, Some(near)) => wrong.meant(words, &typed, Some(near)),
+                (None, Some(near)) => wrong.meant(words, verb, Some(near)),
                 (None, None) => wrong.hint("`help` lists all commands.".into()),
             }
         }

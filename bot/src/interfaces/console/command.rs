@@ -65,8 +65,11 @@ pub(super) async fn send(
         return Ok(draw(&app, &viewer, &name, values, wrong.as_ref(), plan).await?.into_response());
     }
     let whisper = room::send(&app, &viewer, &place, given(KEY), &text).await?.whisper;
-    let wrong = whisper.as_ref().filter(|card| card.tone == Tone::Bad && grammar::takes_file(&name));
-    // Show the form again after a mistake, so that a typed file is not lost.
+    // Show the form again if it lacks a reason, or if a typed file would be lost after a mistake.
+    let wrong = whisper.as_ref().filter(|card| {
+        let lacks_reason = card.buttons.iter().any(|button| button.wants_reason);
+        card.tone == Tone::Bad && (lacks_reason || grammar::takes_file(&name))
+    });
     if wrong.is_some() {
         return Ok(draw(&app, &viewer, &name, values, wrong, None).await?.into_response());
     }

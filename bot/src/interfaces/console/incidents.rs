@@ -11,7 +11,7 @@ use super::zone;
 use crate::app::App;
 use crate::cards::{self, Card, visible};
 use crate::commands::stats;
-use crate::timeline;
+use crate::timeline::{self, Moment};
 use actions::{cluster::is_production, policy::Access};
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
@@ -163,11 +163,13 @@ pub(super) async fn one(
     // Take the time before reading, so that live updates include changes during the read.
     let since = Timestamp::now();
     let shown = read(&app, &viewer, id, since).await?.ok_or(NO_SUCH)?;
+    let names: Vec<&str> = shown.incident.names.iter().map(String::as_str).collect();
+    let subject = format!("{} at {}", names.join(", "), shown.incident.group.place());
     let main = html! {
-        h1 { "Incident " code { (id.short()) } }
+        h1 { "Incident " code { (id.short()) } ": " (visible::line(&subject)) }
         div data-events={ "/events?incident=" (id) } data-since=(since.as_microsecond()) { (live(&app, &viewer, &shown)) }
     };
-    Ok(page(&format!("Incident {}", id.short()), Here::Incidents, &viewer, main).into_response())
+    Ok(page(&format!("{subject} · Incident {}", id.short()), Here::Incidents, &viewer, main).into_response())
 }
 
 /// The data of an incident's page.
@@ -177,6 +179,8 @@ pub(super) struct IncidentData {
     incident: Incident,
     handling: Handling,
     alerts: Vec<(Alert, Event)>,
+    /// The changes shortly before the incident, newest first.
+    changes: Vec<Moment>,
     /// The fixes that rules and people have requested, oldest first.
     asked: Vec<RequestView>,
     /// The cards of manual fixes that have not ended, each with its room.
@@ -198,6 +202,7 @@ pub(super) async fn read(
     let card = cards::incident::incident(app, id, false, now).await?;
     let Some(mut card) = card.and_then(|card| app.card_for(&who, card, now)) else { return Ok(None) };
     let alerts = app.ledger.alerts(id).await?;
+    let changes = app.changes_before_for(&who, &incident, now).await?;
     let mut asked = Vec::new();
     for healing in &incident.healings {
         asked.extend(app.view_for(&who, healing.request, now).await?);
@@ -223,12 +228,12 @@ pub(super) async fn read(
     };
     let mut answers = answers.filter_map(|answer| serde_json::from_value(answer).ok()).filter(is_for_reader);
     let answer = answers.find_map(|answer| app.card_for(&who, answer, now));
-    Ok(Some(IncidentData { card, incident, handling, alerts, asked, open, answer }))
+    Ok(Some(IncidentData { card, incident, handling, alerts, changes, asked, open, answer }))
 }
 
 /// Draws the part of the page that live updates replace.
 pub(super) fn live(app: &App, viewer: &Viewer, shown: &IncidentData) -> Markup {
-    let IncidentData { card: drawn, incident, handling, alerts, asked, open, answer } = shown;
+    let IncidentData { card: drawn, incident, handling, alerts, changes, asked, open, answer } = shown;
     let showing = app.healer.rooms.of(incident.group.cluster());
     let preferred = rooms(app, viewer).map(|room| &room.place).find(|place| showing.contains(place));
     let (drawn, room) = card_with_room(app, viewer, drawn.clone(), preferred);
@@ -241,7 +246,7 @@ pub(super) fn live(app: &App, viewer: &Viewer, shown: &IncidentData) -> Markup {
             }
             (card(&drawn, &clicks, None))
             @if let Some(answer) = answer { (card(answer, &clicks, None)) }
-            (drawn::incident(incident, handling, alerts, asked))
+            (drawn::incident(incident, handling, alerts, changes, asked))
         }
     }
 }

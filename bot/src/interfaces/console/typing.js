@@ -167,5 +167,6 @@
       put(past === lines.length ? draft : lines[past]);
     }
   });
-  if (matchMedia("(pointer: fine)").matches) input.focus();
+  // On a touch screen, the keyboard would cover the messages. A fragment points at something else.
+  if (!matchMedia("(pointer: coarse)").matches && !location.hash) input.focus();
 })();

@@ -348,7 +348,7 @@ name = "one change at a time per workload"
 action = "*"
 when = 'target.busy'
 decide = "refuse"
-message = "Another change of this workload is running. Wait until it ends, or cancel it."
+message = "Another change of this workload is running. Wait, or find it with `requests` and cancel it."
 
 [[rule]]
 name = "nobody scales production to zero"

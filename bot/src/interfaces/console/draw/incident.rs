@@ -5,6 +5,7 @@ use super::{
     prose::prose,
 };
 use crate::cards::{draw, visible};
+use crate::timeline::Moment;
 use heal::{
     event::Event,
     incident::{Alert, Handling, HealingResult, Incident, Silence},
@@ -46,18 +47,20 @@ pub fn row(
     }
 }
 
-/// Draws the timeline, the fixes and the active alerts.
+/// Draws the timeline, the fixes and the active alerts. `changes` preceded the incident, and are
+/// sorted newest first.
 pub fn incident(
     incident: &Incident,
     handling: &Handling,
     alerts: &[(Alert, Event)],
+    changes: &[Moment],
     asked: &[RequestView],
 ) -> Markup {
     html! {
         section aria-labelledby="timeline" {
             h2 id="timeline" { "Timeline" }
             ol.timeline {
-                @for moment in timeline(incident, handling, asked) {
+                @for moment in timeline(incident, handling, changes, asked) {
                     li class={ "tone-" (moment.tone) } {
                         (time(moment.at)) " " span { (visible::line(&moment.text)) }
                         @if let Some(after) = &moment.after { span.small { " · " (after) } }
@@ -106,7 +109,12 @@ struct IncidentMoment {
     after: Option<String>,
 }
 
-fn timeline(incident: &Incident, handling: &Handling, asked: &[RequestView]) -> Vec<IncidentMoment> {
+fn timeline(
+    incident: &Incident,
+    handling: &Handling,
+    changes: &[Moment],
+    asked: &[RequestView],
+) -> Vec<IncidentMoment> {
     let needs_approval = |id: RequestId| {
         asked.iter().any(|view| view.request.id == id && view.request.state == RequestState::Awaiting)
     };
@@ -115,6 +123,10 @@ fn timeline(incident: &Incident, handling: &Handling, asked: &[RequestView]) -> 
     let mut add = |at: Option<Timestamp>, tone, text: String| {
         all.extend(at.map(|at| IncidentMoment { at, tone, text, after: None }));
     };
+    for change in changes.iter().rev() {
+        let by = change.by.as_ref().map(|by| format!(" (by {by})")).unwrap_or_default();
+        add(Some(change.at), change.tone, format!("Change: {}{by}", change.text));
+    }
     add(Some(times.began), "bad", "Problem began".into());
     add(Some(times.detected), "bad", "Detected".into());
     for healing in &incident.healings {
