@@ -16,14 +16,16 @@ pub use vote::Ballot;
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError};
 use crate::cluster::{Cluster, Clusters};
 use crate::policy::{Explained, Facts, Policy, PolicyHandle, RequestFacts, Who, refused_by, suggestion};
-use crate::secret::hide_typed;
+use crate::secret::{HIDDEN, hide_typed};
 use crate::{catalogue, cluster, gitops, identity, trace};
 use jiff::Timestamp;
 use ledger::{
     Activity, Actor, Ask, Decision, Ledger, LedgerError, Person, Place, Plan, Refusal, Related, Request,
     RequestFilter, RequestId, RequestState, Shown, Stored,
 };
+use regex::Regex;
 use serde_json::{Value, json};
+use std::sync::LazyLock;
 use std::time::Duration;
 use stored::readable;
 use tracing::{Instrument, debug_span};
@@ -32,6 +34,9 @@ use tracing::{Instrument, debug_span};
 pub(crate) const COMPLIANCE: &str = "compliance";
 /// Maximum time for planning. People in a chat should not have to wait longer.
 const PLAN_DEADLINE: Duration = Duration::from_secs(10);
+/// The form of a code for `people link`.
+static LINK_CODE: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new("[[:alnum:]]{4}-[[:alnum:]]{4}-[[:alnum:]]{4}").expect("a valid pattern"));
 
 /// The gate for all changes. Cloning it is cheap.
 #[derive(Clone)]
@@ -106,7 +111,9 @@ impl Gate {
         let who = self.who(actor).await?;
         if who.is_none() {
             let because = self.stranger(actor).to_string();
-            let body = json!({ "line": hide_typed(line), "place": place, "because": because });
+            // A mistyped `people link` contains a code that is still valid.
+            let line = hide_typed(&LINK_CODE.replace_all(line, HIDDEN));
+            let body = json!({ "line": line, "place": place, "because": because });
             self.ledger.refused_stranger("ask.rejected", actor.as_str(), "", &body, now).await?;
         }
         Ok(who)

@@ -164,6 +164,13 @@ impl App {
         all.retain(|moment| self.may_read(who, &moment.guard, now));
         all.sort_by_key(|moment| std::cmp::Reverse(moment.at));
         let impersonates = self.clusters.get(&subject.cluster).is_ok_and(|cluster| cluster.impersonates());
+        let is_log = |moment: &Moment| moment.guard.needs.iter().any(|access| access.query == "logs");
+        if impersonates
+            && all.iter().any(is_log)
+            && !self.cluster_shows_logs(who, &subject.cluster, subject.namespace.as_deref()).await
+        {
+            all.retain(|moment| !is_log(moment));
+        }
         let mut shown = Vec::new();
         for mut moment in all {
             if let Some(Target { cluster, namespace, kind, name, .. }) = &moment.read
@@ -441,7 +448,7 @@ fn of_request(request: &Request, at: Timestamp) -> Moment {
     let (state, by) = match request.state {
         RequestState::Awaiting => (format!("needs approval, requested by {person}"), None),
         RequestState::Approved => (format!("approved, requested by {person}"), None),
-        state => (state.as_str().replace('_', " "), Some(person)),
+        state => (state.word().to_string(), Some(person)),
     };
     Moment {
         tone: tone(request),

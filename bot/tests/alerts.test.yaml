@@ -31,7 +31,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: The result of a change is unknown
-              description: Petrel could not determine whether 1 changes of the last day took effect. The page of each request says where to look.
+              description: Petrel could not determine whether 1 changes of the last day took effect, or could not take them back. The page of each request says where to look.
 
   - name: every goal is met
     interval: 1m

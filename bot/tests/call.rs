@@ -114,7 +114,11 @@ async fn page_and_resolve(database: &str, path: &str) {
     )
     .await
     .unwrap();
-    assert_eq!(app.needs(&bob, Timestamp::now()).await.unwrap().count(), 0, "he handles it");
+    let needs = app.needs(&bob, Timestamp::now()).await.unwrap();
+    assert_eq!((needs.count(), needs.taken.len()), (0, 1), "he handles it");
+    let mut other = bob.clone();
+    other.person.0 = "somebody else".into();
+    assert!(app.needs(&other, Timestamp::now()).await.unwrap().taken.is_empty());
     report(&app, "resolved").await;
     eventually("the end of the page", async || heard.lock().unwrap().len() == 2).await;
     let heard = heard.lock().unwrap().clone();

@@ -362,6 +362,7 @@ fn the_result_of_a_fix_is_separate_from_the_incident_because_fewer_people_may_re
     assert_eq!(card.text.as_deref(), Some("No more automatic fixes."));
     let reason = ("Reason".to_string(), "Restore the previous state: shop/web:1".to_string());
     assert!(card.fields.contains(&reason) && bot::cards::FIX.contains(&"Reason"), "{:?}", card.fields);
+    assert_eq!(card.fields[..card.points()], [reason], "rooms do not fold the reason");
 }
 
 #[test]

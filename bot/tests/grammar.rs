@@ -413,3 +413,9 @@ fn docs_commands_is_current() {
         "docs/COMMANDS.md is not current; run: target/debug/petrel docs commands > docs/COMMANDS.md"
     );
 }
+
+#[test]
+fn the_error_for_a_wrong_number_explains_the_parameter() {
+    let answer = wrong("rollback deploy/checkout --to 3.0.7 -n shop -c prod-eu");
+    assert!(answer.contains("as `describe` lists it"), "{answer}");
+}

@@ -41,6 +41,9 @@ async fn people_with_different_rights_in_the_cluster_get_different_answers() {
     let refused = env.said("eve", "get deploy").await;
     assert!(refused.contains(&forbidden("eve", shop)) && !refused.contains("checkout"), "{refused}");
 
+    let patterns = env.said("ann", "logs patterns deploy/checkout").await;
+    assert!(patterns.contains("does not let you read these logs"), "{patterns}");
+
     let findings = "inspect prod-eu --only probes";
     assert!(env.said("ann", findings).await.contains("checkout"));
     let hidden = env.said("eve", findings).await;

@@ -34,7 +34,11 @@ async fn a_linked_identity_is_the_same_person_and_has_no_second_vote() {
     let stranger = types(&env, NEW, "whoami").await;
     assert!(stranger.contains("I do not know") && stranger.contains("people link"), "{stranger}");
     let code = code(&env, "console:bob").await;
-    let linked = types(&env, NEW, &format!("people link {}", code.to_lowercase())).await;
+    types(&env, "discord:G1:78", &format!("peple link {code}")).await;
+    env.app.ledger.record_strangers(Timestamp::now() + SignedDuration::from_hours(2)).await.unwrap();
+    let refused = format!("{:?}", env.records("ask.rejected").await);
+    assert!(refused.contains("peple link") && !refused.contains(&code), "{refused}");
+    let linked = types(&env, NEW, &format!("People link {}.", code.to_lowercase())).await;
     assert!(linked.contains("You are bob in this chat"), "{linked}");
     assert!(types(&env, NEW, "whoami").await.contains("You are bob"));
     let mine = types(&env, "slack:T1:UBOB", "people").await;

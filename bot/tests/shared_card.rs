@@ -77,7 +77,10 @@ async fn the_card_of_an_incident_first_shows_the_proposal_and_finally_what_happe
         cards.iter().find(|card| card.finished).cloned().ok_or(cards)
     })
     .await;
-    assert_eq!((&story.title, story.status.as_deref()), (&incident.title, Some("Taken over by ann")));
+    assert_eq!(
+        (&story.title, story.status.as_deref()),
+        (&incident.title, Some("Resolved after takeover by ann"))
+    );
     let (_, fix) = story.fields.iter().find(|(label, _)| label == "Fix").expect("the fix");
     assert!(
         fix.starts_with(&card.title) && fix.contains("approved by bob") && fix.ends_with("succeeded"),

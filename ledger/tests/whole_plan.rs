@@ -95,6 +95,22 @@ async fn a_replica_claims_only_runs_that_its_keys_can_decrypt() {
 }
 
 #[tokio::test]
+async fn ending_a_run_whose_key_is_lost_frees_its_target() {
+    let (_, owner_url) = fresh("lostkey").await;
+    let before = replica(&owner_url, &Keys::generate()).await;
+    let (lost, _) = with_secret(&before, "checkout", allow()).await;
+    let after = replica(&owner_url, &Keys::generate()).await;
+    assert_eq!(before.stranded_runs().await.unwrap(), []);
+    before.claim_runs("w1", std::time::Duration::ZERO, 9, at(2)).await.unwrap();
+    with_secret(&after, "checkout", allow()).await;
+    assert_eq!(after.claim_runs("w2", LEASE, 9, at(2)).await.unwrap(), []);
+
+    assert_eq!(after.stranded_runs().await.unwrap(), [lost.id]);
+    after.end_stranded(lost.id, at(3)).await.unwrap();
+    assert_eq!(after.claim_runs("w2", LEASE, 9, at(3)).await.unwrap().len(), 1);
+}
+
+#[tokio::test]
 async fn a_plan_that_was_changed_or_moved_in_the_database_is_not_executed() {
     let (ledger, owner_url) = fresh("encryptedforged").await;
     let owner = owner(&owner_url).await;

@@ -2,9 +2,10 @@
 //! this module, and so do the simulated kubelets of real control planes.
 //!
 //! The annotation `practice.petrel.dev/behaviour` defines how a pod behaves: `crash`, `missing`,
-//! `slow` or `unready`. Without the annotation, the image decides: `crash` or `slow` in its name,
-//! and `missing` in its name or the tag `nope`. Pods of Jobs finish, except with the command `sleep
-//! infinity`. They fail if their command or a variable contains `exit 1`.
+//! `slow` or `unready`. A value such as `crash with shop/cart:2` applies only to pods with that
+//! image. Without the annotation, the image decides: `crash` or `slow` in its name, and `missing`
+//! in its name or the tag `nope`. Pods of Jobs finish, except with the command `sleep infinity`.
+//! They fail if their command or a variable contains `exit 1`.
 
 use crate::controllers::pod::{is_finished, set_condition};
 use crate::object::{self, annotation, at, list, number, set, text};
@@ -37,12 +38,15 @@ impl Behaviour {
             "unready" => Some(Behaviour::Unready),
             _ => None,
         };
-        if let Some(told) = annotation(pod, BEHAVIOUR).and_then(named) {
-            return told;
-        }
         let images =
             || list(pod, &["spec", "containers"]).iter().map(|container| text(container, &["image"]));
-        if images().any(|image| image.contains("missing") || image.ends_with(":nope")) {
+        let told = annotation(pod, BEHAVIOUR).and_then(|told| match told.split_once(" with ") {
+            Some((word, only)) => named(word).filter(|_| images().any(|image| image == only)),
+            None => named(told),
+        });
+        if let Some(told) = told {
+            told
+        } else if images().any(|image| image.contains("missing") || image.ends_with(":nope")) {
             Behaviour::Missing
         } else if images().any(|image| image.contains("crash")) || crashes_on_start(pod) {
             Behaviour::Crash

@@ -6,12 +6,14 @@ use super::helm_compare::{Comparison, Transition, compare};
 use super::helm_impact::HelmCommand;
 use super::prelude::*;
 use crate::helm::{self, Release, Rendered, Revision};
-use crate::objects::Secrets;
+use crate::objects::{Secrets, masked};
 use crate::secret::{hide, is_secret_field};
 use ledger::{Flow, UndoWhen};
 
 /// Maximum length of a release name in Helm.
 const LONGEST_NAME: usize = 53;
+/// Helm refuses names in `--set` that have more parts than this.
+const MAX_DEPTH: usize = 32;
 
 const FORCE: &str = "--force-conflicts";
 
@@ -113,6 +115,10 @@ impl Action for Helm {
                 return Err(why.into());
             }
         }
+        let all = nested(&parameters["set"]);
+        if masked(&all) != all {
+            return Err("set: one value seems to be a secret; write it as YAML below the command".into());
+        }
         if parameters["then"].is_string() && parameters["values"].is_string() {
             return Err("then: a file with values applies only to the first cluster; use --set".into());
         }
@@ -126,6 +132,31 @@ impl Action for Helm {
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
         Box::pin(plan(context, self.0))
     }
+}
+
+/// Returns the pairs of `--set` as Helm's values, so that `env[0].name` and `env[0].value` meet.
+fn nested(pairs: &Value) -> Value {
+    let mut all = json!({});
+    for (name, value) in pairs.as_object().into_iter().flatten() {
+        let mut place = &mut all;
+        for part in name.split(['.', '[']).take(MAX_DEPTH) {
+            place = match part.strip_suffix(']').and_then(|index| index.parse::<u8>().ok()) {
+                Some(index) => {
+                    let mut items = place.as_array_mut().map(std::mem::take).unwrap_or_default();
+                    items.resize(items.len().max(usize::from(index) + 1), Value::Null);
+                    *place = items.into();
+                    &mut place[usize::from(index)]
+                }
+                None => {
+                    *place = place.as_object_mut().map(std::mem::take).unwrap_or_default().into();
+                    &mut place[part]
+                }
+            };
+        }
+        let typed = value.as_str().and_then(|text| text.parse::<Value>().ok());
+        *place = typed.filter(|typed| typed.is_boolean() || typed.is_i64()).unwrap_or_else(|| value.clone());
+    }
+    all
 }
 
 /// Returns false if `helm --set` would read several values, as in `image.tag=1.5,replicas=9`.
@@ -385,7 +416,14 @@ mod tests {
         let (named, parameters) = typed("image.tag=1.5,replicas=3").unwrap();
         assert_eq!((named.kind.as_str(), named.name.as_str()), (RELEASE, "checkout"));
         assert_eq!(parameters["set"], json!({"image.tag": "1.5", "replicas": "3"}));
-        for secret in ["db.password=hunter2", "url=postgres://app:hunter2@db"] {
+        assert!(typed("auth.enabled=true,env[0].name=COLOUR,env[0].value=red,secret.name=web").is_ok());
+        for secret in [
+            "db.password=hunter2",
+            "url=postgres://app:hunter2@db",
+            "env[0].name=DB_PASSWORD,env[0].value=hunter2",
+            "passwords.ann=hunter2",
+            "token.value=hunter2",
+        ] {
             let refused = typed(secret).unwrap_err();
             assert!(refused.contains("below the command") && !refused.contains("hunter2"), "{refused}");
         }

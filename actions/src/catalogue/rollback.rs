@@ -3,7 +3,7 @@
 use super::{change::strategic_patch, prelude::*};
 use crate::cluster::ClusterError;
 use crate::json::items;
-use crate::objects::{PodRevision, canonical, revisions};
+use crate::objects::{PodRevision, STEP_ANNOTATION, canonical, revisions};
 
 pub struct Rollback;
 
@@ -15,7 +15,7 @@ const DEFINITION: Definition = Definition {
         Parameter::option(
             "to",
             Kind::Count(1..=999_999),
-            "The revision, as `describe` lists it; by default the one before the current",
+            "The revision, as `describe` lists it; by default the release before the current one",
         ),
         TEMPORARY,
     ],
@@ -47,7 +47,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     subject.not_paused("roll back")?;
     let revisions = revisions(&subject.cluster, &subject.object).await?;
     let current = canonical(subject.template());
-    let wanted = choose(&revisions, &current, is_observed(&subject), context.parameters["to"].as_u64())
+    let to = context.parameters["to"].as_u64();
+    let useful = if to.is_none() { releases(&revisions, &current, was_undone(&subject)) } else { Vec::new() };
+    let wanted = choose(&useful, &current, is_observed(&subject), None)
+        .or_else(|_| choose(&revisions, &current, is_observed(&subject), to))
         .map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.words())))?;
     if wanted.template == current {
         return Err(PlanError::Nothing(format!(
@@ -74,7 +77,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         ));
         // Require approval, so that a person reads this warning before the rollback.
         // A request with `--to` needs none, because it names the revision.
-        if context.parameters["to"].is_null() {
+        if to.is_none() {
             blast.with_person = Some(format!(
                 "revision {0} was itself rolled back before; if its fault is fixed, add --to {0}",
                 wanted.number
@@ -123,6 +126,32 @@ fn is_in(wanted: &Value, after: &Value) -> bool {
 fn is_observed(subject: &LiveTarget) -> bool {
     subject.object["status"]["observedGeneration"].as_i64()
         >= subject.object["metadata"]["generation"].as_i64()
+}
+
+/// Returns true if Petrel's last change of the workload was an undo.
+fn was_undone(subject: &LiveTarget) -> bool {
+    let step = subject.object["metadata"]["annotations"][STEP_ANNOTATION].as_str();
+    step.is_some_and(|step| step.contains("/undo/"))
+}
+
+/// Leaves out revisions that would not help: those that differ from the current one only by a
+/// restart, and after an undo, the attempts that Petrel has undone.
+fn releases(revisions: &[PodRevision], current: &Value, was_undone: bool) -> Vec<PodRevision> {
+    let age = |revision: &PodRevision| (revision.made, revision.first);
+    let restored = revisions.iter().rfind(|revision| revision.template == *current).filter(|_| was_undone);
+    let is_useless = |revision: &PodRevision| {
+        without_restart(&revision.template) == without_restart(current)
+            || restored.is_some_and(|restored| age(revision) > age(restored))
+    };
+    revisions.iter().filter(|one| one.template == *current || !is_useless(one)).cloned().collect()
+}
+
+fn without_restart(template: &Value) -> Value {
+    let mut template = template.clone();
+    let mut annotations = template["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
+    annotations.remove("kubectl.kubernetes.io/restartedAt");
+    template["metadata"]["annotations"] = annotations.into();
+    template
 }
 
 /// Returns the revision with the number `to`, or the one before the current revision.
@@ -207,6 +236,20 @@ mod tests {
         assert_eq!(before("new", false), Ok(4), "the current one has no revision yet");
         assert_eq!(before("c with other defaults", true), Ok(3));
         assert_eq!(choose(&[], &json!({}), true, None).err().unwrap(), "there is no earlier revision");
+    }
+
+    #[test]
+    fn without_a_number_restarts_and_undone_attempts_are_skipped() {
+        let broken = json!({"image": "broken"});
+        let mut restarted = revision(3, "broken");
+        restarted.template["metadata"] = json!({"annotations": {"kubectl.kubernetes.io/restartedAt": "now"}});
+        let restored = PodRevision { number: 5, ..revision(2, "broken") };
+        let all = [revision(1, "good"), restarted, revision(4, "attempt"), restored];
+        let numbers = |was_undone| -> Vec<u64> {
+            releases(&all, &broken, was_undone).iter().map(|revision| revision.number).collect()
+        };
+        assert_eq!(numbers(true), [1, 5]);
+        assert_eq!(numbers(false), [1, 4, 5]);
     }
 
     #[test]

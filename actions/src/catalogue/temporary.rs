@@ -5,7 +5,7 @@ use super::action::{Action, PlanContext, PlanError};
 use super::parameter::{Kind, Parameter};
 use crate::gitops;
 use crate::objects::duration;
-use ledger::{Condition, Flow, Plan, Step, UndoWhen, Verify};
+use ledger::{Condition, Flow, Plan, Request, RequestFilter, RequestState, Step, UndoWhen, Verify};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -34,6 +34,7 @@ pub async fn temporary(context: PlanContext<'_>, plan: Plan) -> Result<Plan, Pla
     let Some(lasts_s) = context.parameters["for_s"].as_u64().and_then(|time| u32::try_from(time).ok()) else {
         return Ok(plan);
     };
+    check_overlap(&context, &plan).await?;
     let paused = gitops::to_pause(context.cluster, &plan, context.request).await;
     let paused = paused.map_err(PlanError::Invalid)?;
     let pause = paused.iter().map(|owner| Step::Suspend { owner: owner.clone() });
@@ -58,4 +59,46 @@ pub async fn temporary(context: PlanContext<'_>, plan: Plan) -> Result<Plan, Pla
         blast,
         ..plan
     })
+}
+
+/// Fails if a running temporary change has written one of the same fields.
+/// The new plan would take that temporary value for the previous state, and so make it permanent.
+async fn check_overlap(context: &PlanContext<'_>, plan: &Plan) -> Result<(), PlanError> {
+    let (Some(ledger), Some(Step::Patch { body, .. })) = (context.ledger, plan.steps.first()) else {
+        return Ok(());
+    };
+    let filter = RequestFilter {
+        states: vec![RequestState::Running, RequestState::Verifying],
+        targets: vec![plan.target.key()],
+        limit: 20,
+        ..RequestFilter::default()
+    };
+    let running = ledger.requests(&filter).await.map_err(|error| PlanError::Busy(error.to_string()))?;
+    let overlaps = |other: &&Request| {
+        let mut steps = other.plan.steps.iter().map(|step| step.shown());
+        other.id != context.request
+            && other.plan.flow.undo == UndoWhen::Always
+            && steps
+                .any(|step| matches!(step, Step::Patch { body: theirs, .. } if share_a_field(body, theirs)))
+    };
+    let Some(other) = running.iter().find(overlaps) else { return Ok(()) };
+    Err(PlanError::Invalid(format!(
+        "request {0} has already changed this temporarily; end it first with `cancel {0}`, or leave out --for",
+        other.id.short()
+    )))
+}
+
+/// Returns true if two patches write the same field. Items of lists are matched by their names.
+fn share_a_field(one: &Value, other: &Value) -> bool {
+    match (one, other) {
+        (Value::Object(one), Value::Object(other)) => one.iter().any(|(name, value)| {
+            name != "name"
+                && !name.starts_with('$')
+                && other.get(name).is_some_and(|other| share_a_field(value, other))
+        }),
+        (Value::Array(one), Value::Array(other)) => one.iter().any(|item| {
+            other.iter().any(|other| item["name"] == other["name"] && share_a_field(item, other))
+        }),
+        _ => true,
+    }
 }

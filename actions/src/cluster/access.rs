@@ -108,6 +108,11 @@ impl Cluster {
         self.may_do(Verb::List, &ObjectRef::new(found.api_version, found.kind, namespace, ""), "").await
     }
 
+    /// Returns true if Petrel's credentials allow to read the logs of all pods in a namespace.
+    pub async fn may_read_logs(&self, namespace: Option<&str>) -> Result<bool, ClusterError> {
+        self.may_do(Verb::Get, &ObjectRef::new("v1", "Pod", namespace, ""), "log").await
+    }
+
     /// Returns true if Petrel's credentials allow this verb for an object.
     /// If the object has no name, asks for all objects in its namespace. `part` is a subresource.
     pub async fn may_do(&self, verb: Verb, object: &ObjectRef, part: &str) -> Result<bool, ClusterError> {

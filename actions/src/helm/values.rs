@@ -18,7 +18,19 @@ pub async fn unambiguous(cluster: &Cluster, values: &str) -> Result<String, Stri
     if values.is_empty() {
         return Ok(String::new());
     }
-    Ok(exact(&given_values(cluster, &[], values).await?))
+    Ok(exact(&given_values(cluster, &[], values).await.map_err(without_values)?))
+}
+
+/// Keeps only the line number of an error about the values. The parser's message can quote a
+/// secret, for example a password that begins with `*`.
+fn without_values(error: String) -> String {
+    if !error.starts_with("helm: ") {
+        return error;
+    }
+    let after = error.split_once("yaml: line ").and_then(|(_, rest)| rest.split_once(':'));
+    let line = after.and_then(|(number, _)| number.parse::<u16>().ok());
+    let place = line.map(|line| format!(" near line {line}")).unwrap_or_default();
+    format!("the values are not valid YAML{place}; put texts with special characters in quotes")
 }
 
 /// Returns false if `helm` could take a template from the values of this revision, and give it to
@@ -145,6 +157,13 @@ mod tests {
         let check = |name| check_copies(&release("DB_PASSWORD"), &release(name), &["env.value".into()]);
         assert_eq!(check("API_TOKEN"), Ok(()));
         assert!(check("COLOUR").unwrap_err().contains("no longer be hidden"));
+    }
+
+    #[test]
+    fn an_error_about_the_values_quotes_none_of_them() {
+        let shown = |error: &str| without_values(format!("helm: cannot parse: yaml: {error}"));
+        assert!(!shown("unknown anchor 'hunter2' referenced").contains("hunter2"));
+        assert!(shown("line 3: did not find expected key").contains("not valid YAML near line 3;"));
     }
 
     #[test]

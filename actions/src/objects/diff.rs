@@ -16,9 +16,11 @@ const CHANGED: &str = "(hidden, changed)";
 /// Shown instead of the new value of a secret if that value may be a shell command.
 pub const MAY_RUN: &str = "(hidden, may be a command)";
 
+/// The annotation with the key of the last step that changed an object.
+pub const STEP_ANNOTATION: &str = "petrel.dev/step";
 /// Annotations that controllers and tools maintain. Diffs leave them out.
 const NOISY_ANNOTATIONS: [&str; 4] = [
-    "petrel.dev/step",
+    STEP_ANNOTATION,
     "kubectl.kubernetes.io/last-applied-configuration",
     "deployment.kubernetes.io/revision",
     "deprecated.daemonset.template.generation",

@@ -13,6 +13,7 @@ const HASH_LABEL: &str = "pod-template-hash";
 const EARLIER_NUMBERS: &str = "deployment.kubernetes.io/revision-history";
 const MAX_REVISIONS: u32 = 500;
 
+#[derive(Clone)]
 pub struct PodRevision {
     pub number: u64,
     pub template: Value,

@@ -139,6 +139,12 @@ fn pattern(values: &Value) -> Regex {
         // Errors quote a text with escapes.
         texts.push(Value::from(secret).to_string().trim_matches('"').into());
         texts.push(BASE64_STANDARD.encode(secret));
+        // Helm prints the number 86753091 as `8.6753091e+07`.
+        if let Ok(number) = secret.parse::<f64>()
+            && let Some((digits, _)) = format!("{number:e}").split_once('e')
+        {
+            texts.push(format!("{digits}e+"));
+        }
         HIDDEN.into()
     });
     texts.retain(|text| text.len() >= MIN_SECRET_BYTES);
@@ -209,6 +215,7 @@ mod tests {
         ] {
             assert_eq!(secrets.hide(text), shown);
         }
+        assert_eq!(Secrets::of([&json!({"password": 86753091})]).hide("is 8.6753091e+07"), "is (hidden)");
         assert_eq!(Secrets::of([&Value::Null]).hide("hunter2"), "hunter2");
     }
 

@@ -22,8 +22,8 @@ const ATTEMPTS_WITHOUT_CLUSTER: u32 = 8;
 /// Maximum time to wait for a cluster that does not respond.
 /// After that time, the run ends, so that the requester learns about the problem.
 const LONGEST_PATIENCE: Duration = Duration::from_secs(300);
-/// Maximum time to wait for a cluster at the end of a temporary change.
-/// A temporary change must not stay because of an outage (G6).
+/// Maximum time to wait for a cluster at the end of a temporary change or a drill.
+/// Such a change must not stay because of an outage (G6).
 const PATIENCE_AT_THE_END: Duration = Duration::from_secs(24 * 3600);
 
 /// Returns the delays between retries.
@@ -226,10 +226,23 @@ impl<'a> Attempt<'a> {
     /// Returns how long to wait for a cluster that does not respond.
     /// Petrel waits as long as verification may take, up to a limit, because a Job can take a day.
     pub fn patience(&self) -> Duration {
-        if self.is_undoing && self.is_temporary() {
-            return PATIENCE_AT_THE_END;
-        }
+        if self.must_undo() { PATIENCE_AT_THE_END } else { self.usual_patience() }
+    }
+
+    fn usual_patience(&self) -> Duration {
         Duration::from_secs(u64::from(self.plan().verify.within_s)).min(LONGEST_PATIENCE)
+    }
+
+    /// Returns true while the run removes a temporary change or a drill, which must not stay (G6).
+    pub fn must_undo(&self) -> bool {
+        self.is_undoing && (self.is_temporary() || self.plan().fault().is_some())
+    }
+
+    /// Returns true if a call that has failed since `began` is worth another attempt.
+    /// A change that must not stay also outlasts brief refusals, such as during a token rotation.
+    pub fn may_retry(&self, error: &ClusterError, began: Instant) -> bool {
+        let is_refusal = matches!(error, ClusterError::Forbidden { .. } | ClusterError::Invalid { .. });
+        is_transient(error) || is_refusal && self.must_undo() && began.elapsed() < self.usual_patience()
     }
 
     pub fn record(&self, phase: Phase, index: u32) -> Option<&StepRecord> {
@@ -256,14 +269,13 @@ impl<'a> Attempt<'a> {
     /// Reads the step's object. Waits while the cluster does not respond.
     pub async fn read(&self, step: &Step) -> Result<ObjectState> {
         let Some(object) = step.object() else { return Ok(ObjectState::Missing) };
-        let give_up = Instant::now() + self.patience();
-        let mut pace = pace();
+        let (began, mut pace) = (Instant::now(), pace());
         loop {
             self.hold.go_on()?;
             match self.cluster.get(object).await {
                 Ok(seen) => return Ok(ObjectState::Object(seen)),
                 Err(ClusterError::NotFound { .. }) => return Ok(ObjectState::Missing),
-                Err(error) if is_transient(&error) && Instant::now() < give_up => {
+                Err(error) if self.may_retry(&error, began) && began.elapsed() < self.patience() => {
                     tracing::warn!(%error, "waiting for the cluster");
                     self.hold.pause(pace.next()).await?;
                 }

@@ -8,15 +8,12 @@
 //! The plan fixes the names of created objects and the uids of deleted ones.
 
 use crate::json::items;
-use crate::objects::quantity;
+use crate::objects::{STEP_ANNOTATION, quantity};
 use jiff::Timestamp;
 use ledger::{PatchKind, Phase, Request, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
-
-/// The annotation with the key of the last step that changed an object.
-pub(crate) const STEP_ANNOTATION: &str = "petrel.dev/step";
 
 /// If a created object is missing after this many seconds, somebody may have used and removed it.
 const CREATED_IS_SURELY_THERE_S: i64 = 600;
@@ -78,6 +75,9 @@ pub(super) struct StepOutcome {
     /// A signature of the spec without the number of replicas.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub unscaled: Option<String>,
+    /// The number of replicas after the change.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub replicas: Option<i64>,
     /// Why the step ended in this state: an error, or the decision of a person.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub why: Option<String>,
@@ -120,6 +120,7 @@ impl StepOutcome {
             resource_version: read.resource_version,
             generation,
             spec: read.spec,
+            replicas: seen["spec"]["replicas"].as_i64(),
             why: None,
             at: Some(at),
             exceeded: exceeded_deadline(seen)

@@ -1,16 +1,24 @@
-//! Reports runs that this replica cannot execute because its key file lacks a key.
+//! Handles runs that this replica cannot execute because its key file lacks a key.
 
-use ledger::{Ledger, Ticker};
-use std::{collections::HashSet, time::Duration};
+use jiff::Timestamp;
+use ledger::{Ledger, LedgerError, RequestId, Ticker};
+use std::collections::{HashMap, HashSet};
+use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// How long other replicas have to claim a run, before this one concludes that its key is lost.
+const LOST_AFTER: Duration = Duration::from_secs(180);
 
 /// Logs each missing key once. Another replica may have it and execute the runs.
+/// Ends the runs that no replica claims.
 pub(super) async fn report_missing(ledger: Ledger, stop: CancellationToken) {
-    let mut reported = HashSet::new();
+    let (mut reported, mut stranded) = (HashSet::new(), HashMap::new());
     let mut ticker = Ticker::new(POLL_INTERVAL, &stop);
     while ticker.next().await {
+        if let Err(error) = end_stranded(&ledger, &mut stranded).await {
+            tracing::warn!(%error, "cannot end runs without a key; trying again");
+        }
         match ledger.missing_keys().await {
             Ok(missing) => {
                 for key in missing {
@@ -28,4 +36,17 @@ pub(super) async fn report_missing(ledger: Ledger, stop: CancellationToken) {
             Err(error) => tracing::warn!(%error, "cannot look for missing keys; trying again"),
         }
     }
+}
+
+/// `since` remembers when this replica first saw each run without a worker.
+async fn end_stranded(ledger: &Ledger, since: &mut HashMap<RequestId, Instant>) -> Result<(), LedgerError> {
+    let ids = ledger.stranded_runs().await?;
+    since.retain(|id, _| ids.contains(id));
+    for id in ids {
+        if since.entry(id).or_insert_with(Instant::now).elapsed() >= LOST_AFTER {
+            tracing::error!(request.id = %id, "ended a run whose key no replica has; check its target by hand");
+            ledger.end_stranded(id, Timestamp::now()).await?;
+        }
+    }
+    Ok(())
 }

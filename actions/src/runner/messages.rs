@@ -1,7 +1,6 @@
 //! Messages about the end of a run. They say what was done, what was not, and what to do next.
 
-use super::effect::STEP_ANNOTATION;
-use crate::objects::masked;
+use crate::objects::{STEP_ANNOTATION, masked};
 use crate::words;
 use ledger::{Actor, GivenChoice, ObjectRef, Phase, Plan, Step, StepRecord, StepState, Target};
 

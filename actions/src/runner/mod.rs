@@ -37,6 +37,5 @@ mod waiting;
 mod worker;
 
 pub(crate) use condition::trouble;
-pub(crate) use effect::STEP_ANNOTATION;
 pub use health::{TargetHealth, health};
 pub use worker::{Runner, RunnerConfig};

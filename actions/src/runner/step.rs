@@ -5,7 +5,7 @@ use super::effect::ChangeEvidence;
 use super::messages::EXPIRED;
 use crate::cluster::{Cluster, ClusterError, ExecLimits};
 use crate::live;
-use crate::runner::attempt::{Attempt, StepResult, is_transient, pace};
+use crate::runner::attempt::{Attempt, StepResult, pace};
 use crate::runner::effect;
 use crate::runner::effect::{Intent, StepOutcome};
 use crate::runner::hold::{Pace, Result};
@@ -126,7 +126,7 @@ impl Attempt<'_> {
                         read = false;
                         continue;
                     }
-                    Err(error) if is_transient(&error) => error,
+                    Err(error) if self.may_retry(&error, began) => error,
                     Err(error) => break (refused(&context, &error), None),
                 }
             } else {
@@ -149,7 +149,7 @@ impl Attempt<'_> {
                                 | ClusterError::Conflict { .. }
                                 | ClusterError::NotFound { .. }
                         );
-                        if !read && !is_transient(&error) {
+                        if !read && !self.may_retry(&error, began) {
                             break (refused(&context, &error), None);
                         }
                         error

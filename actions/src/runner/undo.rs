@@ -26,6 +26,8 @@ enum Now {
     Untouched,
     /// The object must not be restored, for this reason.
     Changed(String),
+    /// The object cannot be read, for this reason.
+    Unreadable(String),
     /// It is unknown whether this run's last step has changed the object.
     Unclear(String),
 }
@@ -35,6 +37,8 @@ pub(super) enum Undone {
     /// There is nothing to restore, for this reason.
     Needless(String),
     Refused(String),
+    /// The cluster did not answer, or did not accept the undo step.
+    Failed(String),
     Unknown(String),
     /// People must decide whether to undo the change. The text says why.
     Undecided(String),
@@ -59,7 +63,7 @@ impl Attempt<'_> {
         let (ledger, request) = (&self.runner.ledger, self.request().id);
         let is_merged = self.is_temporary() && self.hold.write(|| ledger.is_merged(request)).await?;
         let mut begun = self.claim.run.phase == Phase::Undo;
-        let (mut unknown, mut undecided) = (None, Vec::new());
+        let (mut unknown, mut undecided, mut has_failed) = (None, Vec::new(), false);
         for index in plan.undoable(&self.records) {
             let step = &plan.undo[index];
             if is_merged && step.object().is_some() {
@@ -70,6 +74,10 @@ impl Attempt<'_> {
                 Undone::Done => done.push(step.clone()),
                 Undone::Needless(why) => needless.push(why),
                 Undone::Refused(why) => refused.push(why),
+                Undone::Failed(why) => {
+                    has_failed = true;
+                    refused.push(why);
+                }
                 Undone::Unknown(why) => unknown = unknown.or(Some((index as u32, why))),
                 Undone::Undecided(why) => undecided.push((index as u32, why)),
             }
@@ -84,10 +92,13 @@ impl Attempt<'_> {
         }
         if !refused.is_empty() || done.is_empty() && !on_time {
             let reasons = if refused.is_empty() { needless } else { refused };
-            return Ok(Exit::Ended(Ended::Failed(match done.len() {
+            let note = match done.len() {
                 0 => messages::not_undone(plan, &self.records, &because, &reasons),
                 count => messages::undone_in_part(plan, &because, count, &reasons),
-            })));
+            };
+            // Nobody watches the end of a temporary change. Only this result calls people.
+            let is_left = has_failed && self.must_undo();
+            return Ok(Exit::Ended(if is_left { Ended::Unknown(note) } else { Ended::Failed(note) }));
         }
         // Wait for the sync, but ignore its result, because some applications are never in sync.
         let resumed: Vec<Condition> = done.iter().filter_map(gitops::has_synced).collect();
@@ -154,6 +165,7 @@ impl Attempt<'_> {
                             Undone::Needless(format!("{} was not changed by this run", name(step)))
                         }
                         Now::Changed(why) => Undone::Refused(why),
+                        Now::Unreadable(why) => Undone::Failed(why),
                         Now::Unclear(why) => Undone::Unknown(why),
                     };
                     if self.record(Phase::Undo, index).is_some() {
@@ -166,6 +178,7 @@ impl Attempt<'_> {
         };
         Ok(match taken {
             StepResult::Unknown(why) => Undone::Unknown(why),
+            StepResult::Failed(why) => Undone::Failed(why),
             taken => taken.failure_reason().map_or(Undone::Done, Undone::Refused),
         })
     }
@@ -188,7 +201,7 @@ impl Attempt<'_> {
             ObjectState::Missing => return Ok(Now::Missing),
             ObjectState::Unreadable(why) if unclear => return Ok(Now::Unclear(why)),
             ObjectState::Unreadable(why) => {
-                return Ok(Now::Changed(format!("{what} cannot be read ({why})")));
+                return Ok(Now::Unreadable(format!("{what} cannot be read ({why})")));
             }
         };
         if let Some(fault) = self.plan().fault() {
@@ -241,7 +254,7 @@ impl Attempt<'_> {
                 _ => None,
             }
         };
-        let mut newest = self.touches(object).find_map(outcome)?.1;
+        let mut newest: StepOutcome = self.touches(object).find_map(outcome)?.1;
         // An autoscaler also changes the generation.
         // If it changed only the replicas, an undo step that does not set them is still possible.
         let is_same =
@@ -250,7 +263,10 @@ impl Attempt<'_> {
             });
         let keeps_replicas =
             matches!(step, Step::Patch { body, .. } if !body.to_string().contains("replicas"));
-        if is_same && keeps_replicas && effect::is_scaled(seen) {
+        // A new annotation changes the generation of a Deployment too.
+        let has_same_replicas =
+            newest.replicas.is_some() && newest.replicas == seen["spec"]["replicas"].as_i64();
+        if is_same && (has_same_replicas || keeps_replicas && effect::is_scaled(seen)) {
             newest.generation = effect::generation(seen);
         }
         // Changes of subresources leave no key, so take the key of the newest other change.

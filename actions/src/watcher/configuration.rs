@@ -2,8 +2,8 @@
 
 use crate::cluster::FIELD_MANAGER;
 use crate::json::items;
+use crate::objects::STEP_ANNOTATION;
 use crate::objects::{controller, masked, text};
-use crate::runner::STEP_ANNOTATION;
 use crate::secret::{HIDDEN, find, hide};
 use jiff::Timestamp;
 use ledger::{HASHED, Keys, RequestId, SeenConfiguration};

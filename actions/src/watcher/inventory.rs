@@ -1,7 +1,7 @@
 //! Finds objects that differ from the stored inventory. Remembers only a digest of each object.
 
 use super::{configuration, facts};
-use crate::runner::STEP_ANNOTATION;
+use crate::objects::STEP_ANNOTATION;
 use jiff::Timestamp;
 use ledger::{Keys, SeenConfiguration, SeenObject, SeenObjects};
 use serde_json::Value;

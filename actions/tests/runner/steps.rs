@@ -335,6 +335,36 @@ async fn a_temporary_change_is_taken_back_at_its_end_after_a_failure_and_when_it
 }
 
 #[tokio::test]
+async fn a_temporary_change_outlasts_a_brief_refusal_and_calls_people_after_a_long_one() {
+    let env = environment("steps_temporary_refused").await;
+    let _runner = env.runner("w1").await;
+    for (refusals, end, replicas) in [(3, RequestState::Succeeded, 2), (u32::MAX, RequestState::Unknown, 3)] {
+        let patience = |plan: &mut Plan| plan.verify.within_s = 5;
+        let id = env.ask_with("scale deploy/checkout 3 --for 1h", patience).await;
+        let is_in_effect = async || {
+            let view = env.view(id).await;
+            view.request.plan.temporary_until(&view.steps).and(view.run?.waits_for)
+        };
+        eventually("the change", is_in_effect).await;
+        env.practice.faults().fail_next(refusals, 403);
+        env.cancel(id).await;
+        let (state, note) = env.end(id).await;
+        assert_eq!((state, env.replicas("checkout")), (end, replicas), "{note}");
+    }
+}
+
+#[tokio::test]
+async fn a_second_temporary_change_of_the_same_field_is_refused() {
+    let env = environment("steps_temporary_twice").await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("scale deploy/checkout 4 --for 1h").await;
+    paused(&env, id).await;
+    let why = env.refused("scale deploy/checkout 6 --for 2h").await;
+    assert!(why.contains(&format!("cancel {}", id.short())), "{why}");
+    env.planned("set-image deploy/checkout app=shop/app:2 --for 2h", |_| {}).await;
+}
+
+#[tokio::test]
 async fn other_items_continue_after_one_has_failed() {
     let env = environment("steps_items").await;
     let item = |name: &str, steps: &[u32]| Item { name: name.into(), steps: steps.to_vec() };

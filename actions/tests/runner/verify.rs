@@ -111,6 +111,21 @@ async fn an_object_that_somebody_else_changed_is_not_undone() {
 }
 
 #[tokio::test]
+async fn a_change_is_undone_although_somebody_has_annotated_the_deployment() {
+    let env = Environment::new("runner_annotated").await;
+    env.deployment("checkout", 2).await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("set-image deploy/checkout app=crash").await;
+    env.until(id, &[RequestState::Verifying]).await;
+    let deployments: Api<Deployment> = Api::namespaced(env.client().await, NAMESPACE);
+    let annotation = Patch::Merge(json!({"metadata": {"annotations": {"team": "shop"}}}));
+    let annotated = deployments.patch("checkout", &PatchParams::default(), &annotation).await.unwrap();
+    assert_eq!(annotated.metadata.generation, Some(3), "an annotation raises the generation");
+    env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(env.image("checkout"), "shop/app:1");
+}
+
+#[tokio::test]
 async fn a_change_is_undone_although_an_autoscaler_has_scaled_the_workload() {
     let env = Environment::new("runner_scaled").await;
     env.deployment("checkout", 2).await;

@@ -95,6 +95,19 @@ impl App {
         }
     }
 
+    /// Whether the cluster lets `who` read the logs of a namespace. Stored log messages need this
+    /// besides the policy's permission, if the cluster impersonates people.
+    pub async fn cluster_shows_logs(&self, who: &Who, cluster: &str, namespace: Option<&str>) -> bool {
+        let Ok(cluster) = self.clusters.get(cluster) else { return false };
+        match identity::cluster_for(&who.person, &self.policy.current(), &cluster) {
+            Ok(cluster) if cluster.user().is_none() => true,
+            Ok(cluster) => {
+                matches!(tokio::time::timeout(PATIENCE, cluster.may_read_logs(namespace)).await, Ok(Ok(true)))
+            }
+            Err(_) => false,
+        }
+    }
+
     /// Returns a note for each cluster whose inventory is missing, out of date or incomplete.
     pub async fn inventory_notes(
         &self,

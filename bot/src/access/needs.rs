@@ -23,9 +23,12 @@ pub struct Needs {
     pub incidents: Vec<Incident>,
     /// The person's own requests that expire soon without an approval.
     pub expiring: Vec<Request>,
+    /// Open incidents that the person has taken over.
+    pub taken: Vec<Incident>,
 }
 
 impl Needs {
+    /// Counts what waits for the person. Leaves out the incidents that they already handle.
     pub fn count(&self) -> usize {
         self.approvals.len() + self.questions.len() + self.incidents.len() + self.expiring.len()
     }
@@ -35,7 +38,7 @@ impl App {
     /// Returns what needs the attention of `who` now, newest first.
     pub async fn needs(&self, who: &Who, now: Timestamp) -> Result<Needs, LedgerError> {
         let policy = self.policy.current();
-        let mut needs = Needs { incidents: self.unattended_for(who, now).await?, ..Needs::default() };
+        let mut needs = self.incident_needs(who, now).await?;
         for view in self.ledger.undecided().await? {
             let is_own = view.request.ask.person == who.person;
             // Policy may have changed since the person made the request.
@@ -59,7 +62,8 @@ impl App {
         Ok(needs)
     }
 
-    async fn unattended_for(&self, who: &Who, now: Timestamp) -> Result<Vec<Incident>, LedgerError> {
+    /// Returns only the incidents: the unattended ones, and those that `who` has taken over.
+    async fn incident_needs(&self, who: &Who, now: Timestamp) -> Result<Needs, LedgerError> {
         let policy = self.policy.current();
         let silences = self.ledger.silences(now).await?;
         let may_take = |incident: &Incident| {
@@ -68,13 +72,18 @@ impl App {
             policy.may_act_on_incident(IncidentAction::Take, who, &access, &labels, now).is_ok()
         };
         let filter = IncidentFilter { open: true, limit: MAX_ITEMS, ..IncidentFilter::default() };
-        let open = self.incidents_for(who, filter, now).await?.into_iter();
-        let unattended = open.filter(|(incident, handling)| {
+        let mut needs = Needs::default();
+        for (incident, handling) in self.incidents_for(who, filter, now).await? {
             // A note or a reason shows that the rules were already checked for this incident.
             let has_been_looked_at = handling.note.is_some() || handling.rests.is_some();
-            has_been_looked_at && is_unattended(incident, handling, &silences, now) && may_take(incident)
-        });
-        Ok(unattended.map(|(incident, _)| incident).collect())
+            let needs_person = has_been_looked_at && is_unattended(&incident, &handling, &silences, now);
+            if needs_person && may_take(&incident) {
+                needs.incidents.push(incident);
+            } else if incident.taken.as_ref().is_some_and(|(by, _)| *by == who.person.0) {
+                needs.taken.push(incident);
+            }
+        }
+        Ok(needs)
     }
 }
 

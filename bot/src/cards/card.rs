@@ -285,9 +285,9 @@ impl Card {
         self.finished || self.link.is_some() && !has_body && !has_parts && !has_blocks
     }
 
-    /// Returns how many of the card's first fields an approver needs for the decision.
+    /// Returns how many of the card's first fields a reader needs to decide what to do.
     pub fn points(&self) -> usize {
-        let is_point = |label: &str| POINTS.contains(&label) || PAST.contains(&label);
+        let is_point = |label: &str| POINTS.contains(&label) || PAST.contains(&label) || label == FIX[1];
         self.fields.iter().take_while(|(label, _)| is_point(label)).count()
     }
 

@@ -203,7 +203,7 @@ impl Simulation {
             if request.state.is_final() {
                 let note = request.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
                 let took = began.elapsed().as_secs_f64();
-                print(&format!("{} after {took:.1} s{note}\n", request.state.as_str().replace('_', " ")))?;
+                print(&format!("{} after {took:.1} s{note}\n", request.state.word()))?;
                 return Ok(request.state == RequestState::Succeeded);
             }
             let now = Timestamp::now();

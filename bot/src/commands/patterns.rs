@@ -8,7 +8,7 @@ use crate::cards::{Card, Table, Tone, draw};
 use actions::policy::{Access, Scope};
 use heal::intake::messages::{Messages, place_of};
 use jiff::SignedDuration;
-use ledger::Target;
+use ledger::{Refusal, Target};
 
 const MAX_ROWS: usize = 50;
 /// The longest possible period, because Petrel deletes older counts.
@@ -19,6 +19,9 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let namespace = namespace.as_deref();
     let access = Access { query: "logs".into(), cluster: cluster.clone(), scope: Scope::of(namespace) };
     app.may_query(&caller.who, &access, caller.now)?;
+    if !app.cluster_shows_logs(&caller.who, &cluster, namespace).await {
+        return Err(Refusal::Policy { reason: "The cluster does not let you read these logs.".into() }.into());
+    }
     let since =
         line.matches.get_one::<SignedDuration>("since").map_or(MAX_PERIOD, |since| MAX_PERIOD.min(*since));
     let stored = app.ledger.log_messages(&place_of(&cluster, namespace.unwrap_or_default(), &name)).await?;

@@ -57,10 +57,12 @@ pub async fn people(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult
 }
 
 /// Returns the code in `people link <CODE>`, the only command that Petrel accepts from unknown
-/// people.
+/// people. Accepts capital letters and further words, as phones and people add them.
 pub fn typed_code(text: &str) -> Option<&str> {
     match text.split_whitespace().collect::<Vec<_>>().as_slice() {
-        ["people", "link", code] => Some(code),
+        [people, link, code, ..] if format!("{people} {link}").eq_ignore_ascii_case("people link") => {
+            Some(code)
+        }
         _ => None,
     }
 }
@@ -287,7 +289,7 @@ fn code(random: &mut impl Rng) -> String {
 
 /// Hashes a code. Ignores case and dashes, and accepts letters that look like digits.
 fn hash(code: &str) -> CodeHash {
-    let meant = code.chars().filter(|c| !matches!(c, '-' | '`')).map(|c| match c.to_ascii_uppercase() {
+    let meant = code.chars().filter(char::is_ascii_alphanumeric).map(|c| match c.to_ascii_uppercase() {
         'O' => '0',
         'I' | 'L' => '1',
         c => c,
@@ -323,10 +325,11 @@ mod tests {
     }
 
     #[test]
-    fn only_the_exact_command_with_a_code_is_taken_from_strangers() {
+    fn only_the_command_with_a_code_is_taken_from_strangers() {
         assert_eq!(typed_code(" people  link ABCD "), Some("ABCD"));
+        assert_eq!(typed_code("People link ABCD thanks"), Some("ABCD"));
         assert!(!without_code(" people  link ABCD ").contains("ABCD"));
-        for other in ["people link", "people unlink x", "people link A; restart x", "restart people link"] {
+        for other in ["people link", "people unlink x", "restart people link"] {
             assert_eq!((typed_code(other), without_code(other)), (None, other));
         }
     }

@@ -94,7 +94,7 @@ async fn table(app: &App, title: &str, page: &Page<Request>, none: &str) -> Resu
     }
     let state = |request: &Request| match request.ask.not_before {
         Some(at) if request.state == RequestState::Approved => format!("starts {}", draw::time(at)),
-        _ => request.state.as_str().replace('_', " "),
+        _ => request.state.word().to_string(),
     };
     let row = |(request, people): (&Request, String)| {
         vec![

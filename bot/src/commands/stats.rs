@@ -40,7 +40,7 @@ pub fn by_rule(rules: Vec<RuleFigures>) -> Option<Table> {
         "started",
         "healed",
         "no effect",
-        "rolled back",
+        "undone",
         "not run",
         "until proposed",
         "until approved",

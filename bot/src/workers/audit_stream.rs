@@ -14,6 +14,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use secrecy::ExposeSecret;
+use sha2::{Digest, Sha256};
 use std::{io, sync::Arc, time::Duration};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -164,8 +165,10 @@ async fn deliver(mut stream: impl AsyncRead + AsyncWrite + Unpin, text: &str) ->
 fn cloud_event(Sealed { seq, at, kind, line }: &Sealed, source: &str) -> String {
     let time = at.map(|at| format!(r#""time":"{at}","#)).unwrap_or_default();
     let (source, kind) = (serde_json::json!(source), serde_json::json!(format!("petrel.{kind}")));
+    // After a restore of a backup, other entries get the same numbers. Their ids must differ.
+    let digest = hex::encode(&Sha256::digest(line)[..4]);
     format!(
-        r#"{{"specversion":"1.0","id":"{seq}","source":{source},"type":{kind},{time}"datacontenttype":"application/json","data":{line}}}"#
+        r#"{{"specversion":"1.0","id":"{seq}-{digest}","source":{source},"type":{kind},{time}"datacontenttype":"application/json","data":{line}}}"#
     )
 }
 
@@ -192,7 +195,7 @@ mod tests {
     fn an_entry_becomes_a_cloud_event_and_a_syslog_message() {
         let event: Value =
             serde_json::from_str(&cloud_event(&entry(), "https://petrel.example.org/")).unwrap();
-        assert_eq!((&event["id"], &event["type"]), (&"7".into(), &"petrel.vote.approved".into()));
+        assert_eq!((&event["id"], &event["type"]), (&"7-a4dd6f59".into(), &"petrel.vote.approved".into()));
         assert_eq!(
             (&event["time"], &event["data"]["said"]),
             (&"2026-12-24T01:02:03.456789Z".into(), &"ä".into())

@@ -28,7 +28,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The result of a change is unknown
-          description: "Petrel could not determine whether {{ $value }} changes of the last day took effect. The page of each request says where to look."
+          description: "Petrel could not determine whether {{ $value }} changes of the last day took effect, or could not take them back. The page of each request says where to look."
 
   - name: petrel
     rules:

@@ -5,6 +5,7 @@ use crate::event::{Event, Workload};
 use crate::healer::Healer;
 use actions::owner::{self, PodPlacement};
 use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,8 @@ const FRESH: Duration = Duration::from_secs(15);
 const FRESH_WITHOUT_POD: Duration = Duration::from_secs(1);
 /// The timeout for listing pods. After a timeout, the event is grouped by its name and namespace.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// The characters that Kubernetes uses for the random parts of names.
+const RANDOM_LETTERS: &str = "bcdfghjklmnpqrstvwxz2456789";
 
 type PodPlacements = Arc<BTreeMap<String, PodPlacement>>;
 /// Lists of pods by cluster and namespace, each with the time when it was read.
@@ -38,11 +41,18 @@ impl Owners {
             return event;
         }
         let Some(pods) = self.pods(healer, cluster, namespace, &pod).await else { return event };
-        if let Some(home) = pods.get(&pod) {
-            event.subject.node = event.subject.node.or_else(|| home.node.clone());
-            if let (None, Some((kind, name))) = (&event.subject.workload, &home.workload) {
-                event.subject = event.subject.owned_by(Workload { kind: kind.clone(), name: name.clone() });
+        let workload = match pods.get(&pod) {
+            Some(home) => {
+                event.subject.node = event.subject.node.or_else(|| home.node.clone());
+                home.workload.as_ref()
             }
+            // Alerts often arrive after their pod was deleted.
+            None => {
+                pods.values().filter_map(|other| other.workload.as_ref()).find(|one| names_pod(one, &pod))
+            }
+        };
+        if let (None, Some((kind, name))) = (&event.subject.workload, workload) {
+            event.subject = event.subject.owned_by(Workload { kind: kind.clone(), name: name.clone() });
         }
         event
     }
@@ -77,5 +87,41 @@ impl Owners {
         cache.retain(|_, (read, _)| read.elapsed() < FRESH);
         cache.insert(key, (Instant::now(), pods.clone()));
         Some(pods)
+    }
+}
+
+/// Returns true if the controller of this workload gives its pods such a name.
+fn names_pod((kind, name): &(String, String), pod: &str) -> bool {
+    let Some(suffix) = pod.strip_prefix(name.as_str()).and_then(|rest| rest.strip_prefix('-')) else {
+        return false;
+    };
+    let is_random = |part: &str, lengths: RangeInclusive<usize>| {
+        lengths.contains(&part.len()) && part.chars().all(|letter| RANDOM_LETTERS.contains(letter))
+    };
+    match (kind.as_str(), suffix.split_once('-')) {
+        ("Deployment", Some((hash, own))) => is_random(hash, 6..=10) && is_random(own, 5..=5),
+        ("DaemonSet", None) => is_random(suffix, 5..=5),
+        ("StatefulSet", None) => suffix.parse::<u32>().is_ok(),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deleted_pod_is_recognised_by_its_name() {
+        for (kind, pod, expected) in [
+            ("Deployment", "cart-7d9f8b6c5d-x2k4p", true),
+            ("Deployment", "cart-worker-7d9f8b6c5d-x2k4p", false),
+            ("Deployment", "cart-backup-x2k4p", false),
+            ("DaemonSet", "cart-x2k4p", true),
+            ("DaemonSet", "cart-debug", false),
+            ("StatefulSet", "cart-12", true),
+            ("StatefulSet", "cartography-1", false),
+        ] {
+            assert_eq!(names_pod(&(kind.into(), "cart".into()), pod), expected, "{kind} {pod}");
+        }
     }
 }

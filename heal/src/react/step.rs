@@ -161,7 +161,7 @@ async fn follow(
         Decision::Refuse { reason, .. } => Some(reason.clone()),
         _ => None,
     });
-    let state = request.state.as_str().replace('_', " ");
+    let state = request.state.word().to_string();
     let result = match reason.map(|reason| reason.replace(" by console:", " by ")) {
         // The reason already contains the state, as in `denied by bob: not during the sale`.
         Some(reason) if reason.starts_with(&state) => reason,

@@ -58,6 +58,15 @@ impl RequestState {
     pub fn is_final(self) -> bool {
         !RequestState::OPEN.contains(&self)
     }
+
+    /// Returns the state as people read it. The API, metrics and the database use `as_str`.
+    pub fn word(self) -> &'static str {
+        match self {
+            // People would confuse "rolled back" with the action `rollback`.
+            RequestState::RolledBack => "undone",
+            state => state.as_str(),
+        }
+    }
 }
 
 /// A request for one action, with its plan and the policy's decision.
@@ -385,7 +394,7 @@ impl Request {
             RequestState::Succeeded => format!("it succeeded {when}"),
             RequestState::Awaiting => format!("it still needs approval (last change {when})"),
             RequestState::Approved | RequestState::Denied => format!("already {note}, {when}"),
-            state => format!("it is {}: {note}, {when}", state.as_str().replace('_', " ")),
+            state => format!("it is {}: {note}, {when}", state.word()),
         };
         Refusal::TooLate { state: self.state.as_str().into(), because }
     }

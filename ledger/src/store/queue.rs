@@ -178,8 +178,13 @@ impl Ledger {
         Ok(Some(Claim { fence, run, request, plan, start_by, ready_since, steps, answers }))
     }
 
-    /// Ends a claimed run that must not continue.
-    async fn end_forged(&self, id: RequestId, because: &str, now: Timestamp) -> Result<Option<Claim>> {
+    /// Ends a run that must not continue.
+    pub(super) async fn end_forged(
+        &self,
+        id: RequestId,
+        because: &str,
+        now: Timestamp,
+    ) -> Result<Option<Claim>> {
         let wrong = sql("end a forged run");
         let mut tx = self.begin().await.map_err(wrong)?;
         end_forged(&mut tx, id, because, now).await?;

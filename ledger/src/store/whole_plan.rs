@@ -2,7 +2,8 @@
 //! request.
 
 use crate::store::error::corrupt;
-use crate::{Encrypted, KeyError, Keys, Ledger, Plan, Request, Result, sql};
+use crate::{Encrypted, KeyError, Keys, Ledger, Plan, Request, RequestId, Result, sql};
+use jiff::Timestamp;
 use sqlx::PgConnection;
 
 /// Stores the encrypted plan of a new revision if the request can still run. When the request ends,
@@ -45,5 +46,24 @@ impl Ledger {
             &self.keys.ids()[..]
         );
         query.fetch_all(&self.pool).await.map_err(sql("look for missing keys"))
+    }
+
+    /// Lists requests whose run needs a worker and has none, and for which this process lacks the key.
+    pub async fn stranded_runs(&self) -> Result<Vec<RequestId>> {
+        let query = sqlx::query_scalar!(
+            "select u.request from run u join encrypted_plan p on p.request = u.request and p.revision = u.revision
+             where u.ended_at is null and p.key <> all($1)
+               and (u.lease_until < now() or u.lease_until is null and u.waits_for is null)",
+            &self.keys.ids()[..]
+        );
+        let ids = query.fetch_all(&self.pool).await.map_err(sql("look for runs without a key"))?;
+        Ok(ids.into_iter().map(RequestId).collect())
+    }
+
+    /// Ends a run for which no replica has the key. Otherwise it would block its target for ever.
+    pub async fn end_stranded(&self, id: RequestId, now: Timestamp) -> Result<()> {
+        let because =
+            "No replica has the key of this request. Petrel undoes nothing. Check the target by hand.";
+        self.end_forged(id, because, now).await.map(drop)
     }
 }

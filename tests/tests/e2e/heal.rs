@@ -381,9 +381,9 @@ async fn statistics_include_rolled_back_changes() {
         table["rows"][0][header.unwrap_or_else(|| panic!("no {name}: {told}"))].clone()
     };
     assert_eq!(
-        (column("rule"), column("no effect"), column("rolled back")),
+        (column("rule"), column("no effect"), column("undone")),
         (json!("wrong image"), json!("1"), json!("1"))
     );
     let console = Console::sign_in(&env.replicas[0].base, &token("bob")).await.expect("a console");
-    assert!(console.page("/incidents").await.expect("a page").contains("rolled back"));
+    assert!(console.page("/incidents").await.expect("a page").contains("undone"));
 }

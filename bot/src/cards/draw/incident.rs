@@ -88,14 +88,16 @@ fn fix_fields(incident: &Incident, handling: &Handling, view: &RequestView) -> V
         // Chats do not update this card when a manual fix ends.
         RequestState::Running | RequestState::Verifying if is_manual => String::new(),
         RequestState::Awaiting => ": needs approval".to_string(),
-        state => format!(": {}", state.as_str().replace('_', " ")),
+        state => format!(": {}", state.word()),
     };
     let by = if is_manual { format!(", requested by {}", request.ask.person) } else { String::new() };
     let approved = approved_by(view).map(|names| format!(", approved by {names}")).unwrap_or_default();
     let text = format!("{}{by}{approved}, request {}{state}", title(request), request.id.short());
     let is_idle = incident.end.is_none() && handling.course.is_none();
     let reason = rests(handling).filter(|_| is_idle).map(|(_, why)| upper(why));
-    FIX.map(String::from).into_iter().zip([Some(text), reason].into_iter().flatten()).collect()
+    // The reason comes first, because rooms fold the fix and all fields after it.
+    let reason = reason.map(|reason| (FIX[1].to_string(), reason));
+    reason.into_iter().chain([(FIX[0].to_string(), text)]).collect()
 }
 
 /// The incident's details and alerts at this moment, without buttons.
@@ -220,8 +222,7 @@ fn is_approved(fix: Fix) -> bool {
 
 fn tone(incident: &Incident, handling: &Handling, fix: Fix) -> Tone {
     match (&incident.end, &handling.course) {
-        (Some(End::Healed { .. } | End::Itself), _) => Tone::Good,
-        (Some(End::TakenOver { .. } | End::Escalated { .. }), _) => Tone::Neutral,
+        (Some(_), _) => Tone::Good,
         (None, Some(course)) if matches!(course.task, Task::Ask { .. }) && !is_approved(fix) => Tone::Waiting,
         (None, Some(_)) => Tone::Working,
         (None, None) if incident.taken.is_some() => Tone::Working,
@@ -234,8 +235,8 @@ fn tone(incident: &Incident, handling: &Handling, fix: Fix) -> Tone {
 pub fn end(end: &End) -> String {
     match end {
         End::Healed { .. } => "Healed".into(),
-        End::TakenOver { by } => format!("Taken over by {by}"),
-        End::Escalated { to } => format!("Escalated to {to}"),
+        End::TakenOver { by } => format!("Resolved after takeover by {by}"),
+        End::Escalated { .. } => "Resolved after escalation".into(),
         // The cause is unknown: a person, the cluster itself, or Petrel undoing a change.
         End::Itself => "Resolved".into(),
     }

@@ -22,9 +22,9 @@ pub fn result(view: &RequestView, labels: &BTreeMap<String, String>) -> Card {
     let took = took.map(|seconds| format!(" in {}", length(seconds))).unwrap_or_default();
     let (result, why) = match request.state {
         RequestState::Succeeded => (format!("done{took}{}", approval(view)), None),
-        RequestState::RolledBack => ("undone".into(), note(request)),
-        RequestState::Failed => ("failed".into(), note(request)),
-        RequestState::Refused => ("refused".into(), note(request)),
+        RequestState::RolledBack | RequestState::Failed | RequestState::Refused => {
+            (request.state.word().into(), note(request))
+        }
         _ => with_reason(request),
     };
     // Put the reason into the text: rooms show the title even to people who may not read the
@@ -34,7 +34,7 @@ pub fn result(view: &RequestView, labels: &BTreeMap<String, String>) -> Card {
 
 /// Splits the result from its reason, such as `denied by bob` and `not during the sale`.
 fn with_reason(request: &Request) -> (String, Option<String>) {
-    let note = note(request).unwrap_or_else(|| request.state.as_str().replace('_', " "));
+    let note = note(request).unwrap_or_else(|| request.state.word().to_string());
     match note.split_once(": ") {
         Some((what, why)) => (what.to_string(), Some(why.to_string())),
         None => (note, None),

@@ -71,7 +71,7 @@ pub(super) fn status(view: &RequestView, past_time: bool) -> String {
         (RequestState::Running | RequestState::Verifying, _) if request.cancel.is_some() => "Stopping".into(),
         (RequestState::Running, _) if temporary(view).is_some() => "In effect".into(),
         (RequestState::Running, _) if waits(view) => "Waiting".into(),
-        (state, _) => upper(&state.as_str().replace('_', " ")),
+        (state, _) => upper(state.word()),
     }
 }
 

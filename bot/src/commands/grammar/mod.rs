@@ -298,7 +298,10 @@ fn ask(
     let name = words.iter().position(|word| word.text.eq_ignore_ascii_case(action.name()));
     let target = name.map(|name| name + 1);
     let takes_deployments = action.definition().targets.kinds.contains(&"Deployment");
-    let quoted = |message| Wrong::quoted(message, words).target(words, target, takes_deployments);
+    let quoted = |message| {
+        let wrong = Wrong::quoted(message, words).target(words, target, takes_deployments);
+        wrong.explain_number(action.definition().parameters)
+    };
     let (named, mut parameters) = action.parse(inner).map_err(quoted)?;
     if let Some(file) = file {
         action.attach(&named, &mut parameters, file).map_err(quoted)?;

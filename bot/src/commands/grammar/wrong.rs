@@ -6,6 +6,7 @@ use super::{
     tree::{BREAK_GLASS, entries, entry, example, named},
 };
 use crate::cards::{Button, Card, Code, Tone};
+use actions::catalogue::{Kind, Parameter};
 use actions::cluster::{self, by_word};
 use actions::similar::nearest;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -84,6 +85,16 @@ impl Wrong {
             _ => None,
         };
         Wrong { corrected: right.map(|right| with_word(words, at, right)), ..self }
+    }
+
+    /// Adds the help of the parameter that the message names, if that parameter takes a number. The
+    /// range in the message does not say what the number means.
+    pub fn explain_number(self, parameters: &[Parameter]) -> Wrong {
+        let name = self.message.split_once(": ").map(|(name, _)| name);
+        match parameters.iter().find(|one| Some(one.name) == name && matches!(one.kind, Kind::Count(_))) {
+            Some(parameter) => self.hint(format!("{}.", parameter.help)),
+            None => self,
+        }
     }
 
     pub fn lacks(self, lacks: Lacks) -> Wrong {

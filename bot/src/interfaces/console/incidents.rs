@@ -211,7 +211,8 @@ pub(super) async fn read(
     for request in timeline::manual_fixes(&app.ledger, &incident).await? {
         let Some(view) = app.view_for(&who, request.id, now).await? else { continue };
         let fix = request_card(app, viewer, &view, now);
-        if !fix.finished {
+        // An expired request can still have an open state.
+        if !request.state.is_final() && !fix.finished {
             // Do not offer the same fix again.
             card.buttons.retain(|button| button.id != request.ask.action);
             open.push((fix, request.ask.place));

@@ -50,10 +50,11 @@ impl Menu {
         let new: BTreeSet<&str> = new.iter().map(|message| message.place.0.as_str()).collect();
         let approvals = needs.approvals.iter().map(|request| Need::request("Approve", request));
         let questions = needs.questions.iter().map(|request| Need::request("Decide", request));
-        let incidents = needs.incidents.iter().map(Need::incident);
+        let incidents = needs.incidents.iter().map(|incident| Need::incident("Look at", incident));
         let expiring = needs.expiring.iter().map(|request| Need::request("Expires soon", request));
+        let taken = needs.taken.iter().map(|incident| Need::incident("Yours", incident));
         Ok(Menu {
-            needs: approvals.chain(questions).chain(incidents).chain(expiring).collect(),
+            needs: approvals.chain(questions).chain(incidents).chain(expiring).chain(taken).collect(),
             news,
             rooms: rooms
                 .iter()
@@ -85,7 +86,7 @@ impl Need {
         })
     }
 
-    fn incident(incident: &Incident) -> Need {
+    fn incident(verb: &str, incident: &Incident) -> Need {
         let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
         let subject = match &incident.group {
             Group::Workload { workload, .. } => workload.name.clone(),
@@ -93,7 +94,7 @@ impl Need {
         };
         Need {
             link: format!("/incidents/{}", incident.id),
-            verb: "Look at".into(),
+            verb: verb.into(),
             what: format!("{subject} ({})", names.join(", ")),
             cluster: incident.group.cluster().unwrap_or_default().to_string(),
         }

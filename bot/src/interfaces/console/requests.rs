@@ -144,8 +144,7 @@ pub(super) fn choice(label: &str, name: &str, now: &str, choices: Vec<(String, S
 fn filter(app: &App, viewer: &Viewer, asked: &RequestsPageQuery) -> Markup {
     let same = |names: Vec<String>| names.into_iter().map(|name| (name.clone(), name)).collect();
     let mut states = vec![("open".to_string(), "Open".to_string())];
-    states
-        .extend(RequestState::ALL.map(|state| (state.as_str().to_string(), state_words(state).to_string())));
+    states.extend(RequestState::ALL.map(|state| (state.as_str().to_string(), state_words(state))));
     let people = app.policy.current().people().into_iter().map(|(person, _, _)| person.0).collect();
     let names = actions::catalogue::catalogue().iter().map(|action| action.name().to_string()).collect();
     html! {

@@ -105,7 +105,13 @@
       const said = await answer;
       if (said?.line) upsert(parse(said.line));
       pending.remove();
-      if (said?.whisper) { const whisper = parse(said.whisper); localise(whisper); messages.append(whisper); }
+      if (said?.whisper) {
+        const whisper = parse(said.whisper);
+        localise(whisper);
+        messages.append(whisper);
+        // Leave the focus in the command line if the reader already types the next command.
+        if (!input.value || document.activeElement !== input) find("input[name=why]", whisper)?.focus();
+      }
       return true;
     } catch (error) {
       find(".said", pending)?.append(fault(error));
@@ -131,6 +137,7 @@
     if (!form.matches("form.command")) return;
     event.preventDefault();
     send(form, form.elements.namedItem("text").value);
+    if (form.elements.namedItem("why") === document.activeElement) input.focus();
     form.closest("[data-whisper]")?.remove(); // Remove the error message.
   });
 

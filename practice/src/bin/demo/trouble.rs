@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 const NAMESPACE: &str = "shop";
 /// Path of the annotation that defines how the pods of a workload behave in a practice cluster.
 const BEHAVIOUR: &str = "/spec/template/metadata/annotations/practice.petrel.dev~1behaviour";
+const IMAGE: &str = "/spec/template/spec/containers/0/image";
 /// Workloads that can get a crashing release.
 const RELEASED: [&str; 3] = ["payments", "cart", "checkout"];
 
@@ -24,23 +25,29 @@ pub fn standing(staging: &Practice) {
 /// bad release, or no workload is left.
 pub fn bad_release(production: &Practice) -> Option<(String, String)> {
     let all: Vec<Value> = RELEASED.iter().filter_map(|name| deployment(production, name)).collect();
-    if all.iter().any(|one| one.pointer(BEHAVIOUR).is_some()) {
+    let is_bad = |one: &Value| one.pointer(BEHAVIOUR) == one.pointer(IMAGE).map(crash_with).as_ref();
+    if all.iter().any(is_bad) {
         return None;
     }
     // Choose another workload than last time, because Petrel would treat the same one as a
     // recurrence of the old problem.
     let mut next = all.into_iter().min_by_key(revision)?;
     let name = next["metadata"]["name"].as_str()?.to_owned();
-    let image = next["spec"]["template"]["spec"]["containers"][0]["image"].as_str()?;
+    let image = next.pointer(IMAGE)?.as_str()?;
     let (repository, tag) = image.rsplit_once(':')?;
     let tag = after(tag);
-    let image = format!("{repository}:{tag}");
+    let image = json!(format!("{repository}:{tag}"));
     next["metadata"]["annotations"]["kubernetes.io/change-cause"] = json!(format!("release {tag}"));
     let template = &mut next["spec"]["template"];
-    template["metadata"]["annotations"]["practice.petrel.dev/behaviour"] = json!("crash");
-    template["spec"]["containers"][0]["image"] = json!(image);
+    template["metadata"]["annotations"]["practice.petrel.dev/behaviour"] = crash_with(&image);
+    template["spec"]["containers"][0]["image"] = image;
     production.apply(next);
     Some((name, tag))
+}
+
+/// Returns the behaviour of a bad release. Setting another image repairs it.
+fn crash_with(image: &Value) -> Value {
+    json!(format!("crash with {}", image.as_str().unwrap_or_default()))
 }
 
 fn deployment(cluster: &Practice, name: &str) -> Option<Value> {

@@ -12,21 +12,11 @@ pub fn time(at: Timestamp) -> Markup {
     html! { time datetime=(exact) title=(exact) { (at.strftime("%-d %b %H:%M UTC").to_string()) } }
 }
 
-pub fn state_words(state: RequestState) -> &'static str {
+pub fn state_words(state: RequestState) -> String {
     match state {
-        RequestState::Planned => "Dry run",
-        RequestState::Awaiting => "Needs approval",
-        RequestState::Approved => "Approved",
-        RequestState::Running => "Running",
-        RequestState::Verifying => "Verifying",
-        RequestState::Succeeded => "Succeeded",
-        RequestState::Refused => "Refused",
-        RequestState::Denied => "Denied",
-        RequestState::Expired => "Expired",
-        RequestState::Cancelled => "Cancelled",
-        RequestState::Failed => "Failed",
-        RequestState::RolledBack => "Rolled back",
-        RequestState::Unknown => "Unknown",
+        RequestState::Planned => "Dry run".into(),
+        RequestState::Awaiting => "Needs approval".into(),
+        state => draw::upper(state.word()),
     }
 }
 

@@ -18,8 +18,8 @@ use actions::words;
 use heal::{incident::Incident, react::incident_of};
 use jiff::Timestamp;
 use ledger::{
-    Decision, Entry, IncidentId, MaskedPlan, MaskedStep, Place, Request, RequestId, RequestView, Risk, Step,
-    StepState, Target, Verdict,
+    Decision, Entry, IncidentId, MaskedPlan, MaskedStep, Place, Request, RequestId, RequestState,
+    RequestView, Risk, Step, StepState, Target, Verdict,
 };
 use maud::{Markup, html};
 
@@ -188,7 +188,7 @@ fn timeline(view: &RequestView) -> Vec<RequestMoment> {
     }
     all.sort_by_key(|moment| moment.at);
     if request.state.is_final() {
-        let (tone, text) = (tone(draw::request_tone(request)), state_words(request.state).to_string());
+        let (tone, text) = (tone(draw::request_tone(request)), state_words(request.state));
         all.push(RequestMoment { at: request.updated_at, tone, text, more: request.note.clone() });
     } else if let Some(by) = &request.cancel {
         let text = format!("Cancelled by {}. The run stops at the next safe point.", identity(by));
@@ -283,6 +283,11 @@ pub fn incident_of_entry(entry: &Entry) -> Option<IncidentId> {
     entry.body["incident"].as_str()?.parse().ok()
 }
 
+/// Returns how the run ended, if the entry records the end of a run.
+fn outcome(entry: &Entry) -> Option<RequestState> {
+    entry.body["state"].as_str().filter(|_| entry.kind == "run.ended").and_then(RequestState::named)
+}
+
 fn incident_link(incident: &Incident) -> Markup {
     let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
     html! {
@@ -317,6 +322,7 @@ pub fn entries(entries: &[Entry], requests: &[Request], incidents: &[Incident]) 
                                 @if let Some(request) = entry.request {
                                     " " a href={ "/requests/" (request) } { (request.short()) }
                                 }
+                                @if let Some(state) = outcome(entry) { " " strong { (state_words(state)) } }
                                 @if let Some(request) = requests.iter().find(|one| Some(one.id) == entry.request) {
                                     p { (visible::line(&draw::title(request))) }
                                     p.small { (visible::line(&request.plan.target.to_string())) }
