@@ -15,6 +15,10 @@ const MAX_PODS: usize = 30;
 const MAX_BYTES: u32 = 512 << 10;
 /// How many container logs are read at the same time.
 const AT_ONCE: usize = 6;
+/// How many lines are read before the requested ones. They can contain the name of a secret.
+const CONTEXT_LINES: u32 = 200;
+/// Maximum size of the requested lines and their context together.
+const MAX_TAIL_BYTES: u32 = 2 << 20;
 
 /// The number of log lines that match a pattern.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,10 +65,44 @@ async fn written(cluster: &Cluster, namespace: &str, life: Life, since: Duration
 pub async fn last(cluster: &Cluster, namespace: &str, pod: &str, lines: u32) -> Result<Vec<String>> {
     let seen = pods(cluster, namespace, "Pod", pod).await?;
     let Some(life) = seen.first().and_then(|pod| lives(pod).pop()) else { return Ok(Vec::new()) };
-    let text = cluster
-        .logs(namespace, &life.pod, Some(&life.container), life.previous, lines, MAX_BYTES / 8)
-        .await?;
-    Ok(redact(&text).lines().map(String::from).collect())
+    let log = tail(cluster, namespace, &life.pod, &life.container, life.previous, lines, MAX_BYTES / 8);
+    Ok(log.await?.text.lines().map(String::from).collect())
+}
+
+/// The last lines of a log, with secrets hidden.
+pub(crate) struct Tail {
+    pub text: String,
+    /// True if the newest part is missing, because the lines were too long.
+    pub is_cut: bool,
+}
+
+/// Returns the last `lines` of a container's log, up to `max_bytes`.
+/// Hides secrets before it cuts the log, because a part of a secret is not recognised (G12).
+pub(crate) async fn tail(
+    cluster: &Cluster,
+    namespace: &str,
+    pod: &str,
+    container: &str,
+    previous: bool,
+    lines: u32,
+    max_bytes: u32,
+) -> Result<Tail> {
+    let with_context = lines.saturating_add(CONTEXT_LINES);
+    let log = cluster.logs(namespace, pod, Some(container), previous, with_context, MAX_TAIL_BYTES).await?;
+    Ok(hide_and_cut(&log, lines as usize, max_bytes as usize))
+}
+
+fn hide_and_cut(log: &str, lines: usize, max_bytes: usize) -> Tail {
+    let is_incomplete = log.len() >= MAX_TAIL_BYTES as usize;
+    // The cluster may have cut the last word, for example between a password and its `@`.
+    let log = if is_incomplete { log.trim_end_matches(|c: char| !c.is_whitespace()) } else { log };
+    let hidden = redact(log);
+    let start = hidden.rmatch_indices('\n').nth(lines.saturating_sub(1)).map_or(0, |(at, _)| at + 1);
+    let text = &hidden[start..];
+    Tail {
+        text: text[..text.floor_char_boundary(max_bytes)].to_string(),
+        is_cut: is_incomplete || text.len() > max_bytes,
+    }
 }
 
 struct Life {
@@ -96,4 +134,30 @@ pub(crate) async fn pods(cluster: &Cluster, namespace: &str, kind: &str, name: &
     let Some(reference) = object(Some(namespace), kind, name) else { return Ok(Vec::new()) };
     let seen = cluster.get(&reference).await?;
     if reference.kind == "Pod" { Ok(vec![seen]) } else { pods_of(cluster, &reference, &seen).await }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_is_hidden_if_its_name_is_before_the_last_lines() {
+        for (log, shown) in [
+            ("- name: DB_PASSWORD\n  value: hunter2\n", "  value: (hidden)"),
+            ("password: |\n  hunter2\n", "  (hidden)"),
+            ("a\n-----BEGIN PRIVATE KEY-----\nMIIE\nabc=\n", "-----BEGIN PRIVATE KEY-----(hidden)"),
+            ("first\nlast\n", "last"),
+        ] {
+            assert_eq!(hide_and_cut(log, 1, 100).text, shown);
+        }
+    }
+
+    #[test]
+    fn a_size_limit_uncovers_no_password() {
+        let tail = hide_and_cut("postgres://app:hunter2@db", 1, 22);
+        assert_eq!((tail.text.as_str(), tail.is_cut), ("postgres://app:(hidden", true));
+        let log = format!("{}\nat postgres://app:hunter2", "x".repeat(MAX_TAIL_BYTES as usize));
+        let tail = hide_and_cut(&log, 1, 100);
+        assert_eq!((tail.text.trim_end(), tail.is_cut), ("at", true));
+    }
 }

@@ -60,6 +60,6 @@ pub async fn send(request: reqwest::RequestBuilder) -> Result<Vec<u8>, String> {
     if response.status().is_success() {
         return Ok(answer);
     }
-    let said: String = String::from_utf8_lossy(&answer).trim().chars().take(200).collect();
-    Err(format!("the service answered {} {}", response.status().as_u16(), hide(&said)).trim_end().to_string())
+    let said: String = hide(String::from_utf8_lossy(&answer).trim()).chars().take(200).collect();
+    Err(format!("the service answered {} {said}", response.status().as_u16()).trim_end().to_string())
 }

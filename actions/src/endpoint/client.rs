@@ -108,8 +108,8 @@ impl Endpoint {
         if status.is_success() {
             return Ok(EndpointResponse { headers: headers(&response), body: read(&text) });
         }
-        let said: String = String::from_utf8_lossy(&text).trim().chars().take(300).collect();
-        let why = format!("answered {} {}", status.as_u16(), hide(&said)).trim_end().to_string();
+        let said: String = hide(String::from_utf8_lossy(&text).trim()).chars().take(300).collect();
+        let why = format!("answered {} {said}", status.as_u16()).trim_end().to_string();
         Err(match status {
             StatusCode::TOO_MANY_REQUESTS => CallError::NotSent(why),
             // The service may have done its work before it failed.

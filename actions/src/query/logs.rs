@@ -5,7 +5,8 @@ use super::question::{
 };
 use crate::cluster::*;
 use crate::json::{has_condition, items};
-use crate::objects::{pods_of, redact};
+use crate::lines::tail;
+use crate::objects::pods_of;
 use futures::future::BoxFuture;
 use ledger::ObjectRef;
 use serde_json::Value;
@@ -81,7 +82,7 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
         }
         None => default_container(&pod, &containers),
     };
-    let log = match cluster.logs(namespace, name, Some(container), previous, lines, BYTES).await {
+    let log = match tail(cluster, namespace, name, container, previous, lines, BYTES).await {
         // Show the API server's message, such as `container "app" in pod "x" is waiting to start`.
         Err(ClusterError::Invalid { message }) => return Err(QueryError::Invalid(message)),
         log => log?,
@@ -93,7 +94,9 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
     if containers.len() > 1 {
         notes.push(format!("container {container} of {}", containers.join(", ")));
     }
-    if log.is_empty() {
+    if log.is_cut {
+        notes.push("the lines are too long, so the end of the log is missing".into());
+    } else if log.text.is_empty() {
         notes.push("the container has written nothing".into());
     }
     Ok(Answer {
@@ -103,7 +106,7 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
             place(cluster, Some(namespace))
         ),
         text: (!notes.is_empty()).then(|| notes.join("; ")),
-        code: (!log.is_empty()).then(|| redact(&log)),
+        code: (!log.text.is_empty()).then_some(log.text),
         ..Answer::default()
     })
 }

@@ -85,7 +85,8 @@ fn continues(value: &str) -> bool {
         Some('[') => ']',
         Some('{') => '}',
         Some(quote @ ('"' | '\'')) => quote,
-        Some(_) => return false,
+        // Rust's `{:#?}` writes the value inside these brackets in the next line.
+        Some(_) => return matches!(value, "Some(" | "Secret("),
     };
     !rest.as_str().contains(closing)
 }

@@ -8,7 +8,8 @@ use std::{ops::Range, sync::LazyLock};
 /// Maximum length of `user:password` before an `@`, in bytes.
 const LONGEST_USER: usize = 256;
 
-/// Finds the passwords in `scheme://user:password@host`, and in `user:password@host:port`.
+/// Finds the passwords in `scheme://user:password@host`, in `user:password@host:port`,
+/// and in `jdbc:oracle:thin:user/password@host`.
 pub fn passwords(line: &str, found: &mut Vec<Range<usize>>) {
     // Returns the position after the last of these ASCII characters before the `@`.
     let after_last = |letters: &[u8], from: usize, at: usize| {
@@ -17,6 +18,7 @@ pub fn passwords(line: &str, found: &mut Vec<Range<usize>>) {
     };
     for (at, _) in line.match_indices('@') {
         let word = after_last(b" \t\"'`<>\\", line.ceil_char_boundary(at.saturating_sub(LONGEST_USER)), at);
+        found.extend(oracle_password(&line[word..at]).map(|password| at - password.len()..at));
         let (user, is_secret) = match line[word..at].rfind("://") {
             Some(scheme) => {
                 let user = &line[word + scheme + 3..at];
@@ -32,6 +34,12 @@ pub fn passwords(line: &str, found: &mut Vec<Range<usize>>) {
             found.push(at - password.len()..at);
         }
     }
+}
+
+/// Returns the password if the text before an `@` ends with `jdbc:oracle:thin:user/password`.
+fn oracle_password(text: &str) -> Option<&str> {
+    let (user, password) = text.rsplit_once("jdbc:oracle:")?.1.split_once('/')?;
+    (!user.contains('@') && !is_no_secret(password)).then_some(password)
 }
 
 /// Returns true if the text between `://` and `@` contains a password or token.

@@ -6,6 +6,7 @@
 //! This module finds a secret only by its name or by a known format.
 
 mod code;
+mod escaped;
 mod fields;
 mod form;
 mod named;

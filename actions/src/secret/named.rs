@@ -1,13 +1,15 @@
 //! Finds secrets by their name:
 //! `PASSWORD=...`, `"token": "..."`, `--api-key ...`, `Authorization: Bearer ...`.
 
+use super::code::regex;
 use super::fields::contains_secrets;
 use super::{
     ends_in_secret, in_words, is_name_character, is_no_secret, is_secret_below, is_secret_field,
     is_secret_name, last_name,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use std::ops::Range;
+use regex::Regex;
+use std::{ops::Range, sync::LazyLock};
 
 /// First words of messages that look like values: `failed to fetch token: connection refused`.
 const PROSE: [&str; 52] = [
@@ -100,11 +102,15 @@ pub fn assigned(line: &str, above: Option<&str>, found: &mut Vec<Range<usize>>) 
 
 fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<usize>> {
     let line = line.trim_end_matches(['\r', '\n']);
-    let is_colon = line.as_bytes()[separator] == b':';
+    let is_colon = line.as_bytes()[separator] == b':' && !line[separator..].starts_with(":=");
     let before = line[..separator].trim_end_matches([' ', '\t']);
+    // `user[password]=abc` assigns a value, but `[token-service]: ready` is a message.
+    let index = ["]", "%5D", "%5d"].into_iter().find_map(|bracket| before.strip_suffix(bracket));
+    let before = index.filter(|_| !is_colon).unwrap_or(before);
     let unquoted = before.trim_end_matches(['"', '\'', '\\']);
     let lead = unquoted.trim_end_matches(is_name_character);
-    let name = &unquoted[lead.len()..];
+    // In a URL, `%5B` is the opening bracket.
+    let name = unquoted[lead.len()..].trim_start_matches("5B");
     // A field below `passwords` is a password.
     let above = above.filter(|above| !is_secret_field(name) && is_secret_below(above, name));
     let name = above.unwrap_or(name);
@@ -133,6 +139,9 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<u
     let is_first = lead.chars().all(|c| c.is_whitespace() || matches!(c, '+' | '-'));
     let around = lead.chars().last().filter(|c| matches!(c, '"' | '\'' | ';') && unquoted == before);
     let mut value = after.trim_start_matches([' ', '\t']);
+    if around.is_none() && !(is_colon && is_first) {
+        value = without_wrapper(value);
+    }
     let closing = closing(value).filter(|closing| !is_mixed || *closing != "]");
     let mut start = line.len() - value.len() + closing.map_or(0, str::len);
     value = &line[start..];
@@ -171,6 +180,23 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<u
         && (!is_auth || is_basic(value))
         && (!is_mixed || has(u8::is_ascii_digit) && has(u8::is_ascii_alphabetic));
     is_secret.then(|| start..start + value.len())
+}
+
+const MAX_WRAPPER_BYTES: usize = 128;
+
+/// Matches what programming languages write before a quoted text, and the quote as group 1.
+/// Examples are `b'`, `r#"`, `Some(Secret("`, `String::from("` and `Password(value='`.
+static WRAPPER: LazyLock<Regex> = LazyLock::new(|| {
+    let name = r"(?:new )?[A-Z][A-Za-z]*(?:(?:::|\.)[a-z]+)?|\[\]byte";
+    regex(&format!(r#"^(?:(?:{name})[(\[](?:value=)?)*(?:[bBfrRu]{{1,2}}#*|[@LN])?(\\*["'])"#))
+});
+
+/// Returns a value from its opening quote on, if [`WRAPPER`] matches. Otherwise returns all of it.
+fn without_wrapper(value: &str) -> &str {
+    // Without a limit, `token=A(value=A(value=...` could make the total time quadratic.
+    let start = &value[..value.floor_char_boundary(MAX_WRAPPER_BYTES)];
+    let quote = WRAPPER.captures(start).and_then(|found| found.get(1));
+    &value[quote.map_or(0, |quote| quote.start())..]
 }
 
 /// Returns true if the value is `user:password` in base64.

@@ -2,7 +2,7 @@
 //! The run time is linear in the length of the text, even for malicious input.
 
 use super::fields::{SecretFields, column};
-use super::{HIDDEN, code, form, is_no_secret, named, option};
+use super::{HIDDEN, code, escaped, form, is_no_secret, named, option};
 use std::ops::Range;
 
 /// Replaces each secret by [`HIDDEN`].
@@ -42,6 +42,7 @@ pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
         }
         offset += line.len();
     }
+    in_escaped_words(text, &mut found);
     form::pairs(text, &mut found);
     form::tokens(text, &mut found);
     form::private_keys(text, &mut found);
@@ -55,6 +56,21 @@ pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
         overlap
     });
     found
+}
+
+/// Finds the secrets in words with escape sequences, such as `next=%2Fcb%3Ftoken%3Dabc`.
+/// Searches each word alone, so that an escaped quote cannot hide the words after it.
+fn in_escaped_words(text: &str, found: &mut Vec<Range<usize>>) {
+    let mut offset = 0;
+    for word in text.split([' ', '\t', '\r', '\n']) {
+        if let Some(decoded) = escaped::decode(word) {
+            let mut secrets = in_line(&decoded.text, None);
+            form::tokens(&decoded.text, &mut secrets);
+            let original = |at: usize| offset + decoded.positions[at];
+            found.extend(secrets.into_iter().map(|secret| original(secret.start)..original(secret.end)));
+        }
+        offset += word.len() + 1;
+    }
 }
 
 /// Finds the secrets in each line. `end` separates the lines. `offset` is the position of `text`.
@@ -240,6 +256,37 @@ mod tests {
     }
 
     #[test]
+    fn secrets_are_hidden_in_the_formats_of_programming_languages_and_urls() {
+        for place in [
+            "params={'password': b'{}'}",
+            "params={u'password': u'{}'}",
+            r#"let password = r"{}";"#,
+            r#"password := "{}""#,
+            r#"Config { password: Some("{}") }"#,
+            r#"Config { password: Some(Secret("{}")), port: 80 }"#,
+            r#"{"msg":"Config { password: Some(\"{}\") }"}"#,
+            "Config(password=Optional['{}'])",
+            "user[password]={}&page=1",
+            "user%5Bpassword%5D={}&page=1",
+            "[password] => {}",
+            "os.environ['DB_PASSWORD'] = '{}'",
+            r#"config["password"] = "{}""#,
+            r#":password => "{}""#,
+            r#"{"url":"postgres:\/\/app:{}@db\/x"}"#,
+            r#"{"url":"/cb?a\u003d1\u0026token\u003d{}"}"#,
+            "jdbc:oracle:thin:app/{}@db:1521",
+            "größe next=%2Fcb%3Ftoken%3D{}%26page%3D1 ok",
+            "next=%252Fcb%253Ftoken%253D{}",
+            "url=postgres%3A%2F%2Fapp%3A{}%40db",
+        ] {
+            let shown = place.replace("{}", HIDDEN);
+            assert_eq!(hide(&place.replace("{}", "hunter2")), shown);
+            assert_eq!(hide(&shown), shown);
+        }
+        assert!(!hide("Config {\n  password: Some(\n    \"hunter2\",\n  ),\n}").contains("hunter2"));
+    }
+
+    #[test]
     fn the_name_of_a_secret_hides_no_command() {
         for (value, shown) in [
             ("hunter2", "*"),
@@ -283,6 +330,10 @@ mod tests {
             "12 tests pass=12, session=c2",
             "cpu-pin-policy: static",
             "name: LEVEL\nvalue: info",
+            "[token-service]: ready, cache[key] = 7, user[name]=ann",
+            "GET /a%20b?filter%5Bsort_key%5D=name&next=%2Fcb%3Fpage%3D2 100%",
+            r#"{"url":"http:\/\/host:8080\/users\/me@example.com"}"#,
+            "jdbc:oracle:thin:@//db:1521/shop",
         ] {
             assert_eq!(hide(text), text);
         }
@@ -325,7 +376,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_can_be_searched(text in "([-=:@'\"\\[\\]{}\\\\ /,]|token|--|://|\\PC){0,60}") {
+        fn any_text_can_be_searched(text in "([-=:@'\"\\[\\]{}\\\\ /,]|token|--|://|%3D|%22|\\PC){0,60}") {
             hide(&text);
         }
     }
@@ -361,6 +412,9 @@ mod tests {
             "tokens:\n- x\n",
             "token:\n value: {",
             "tokens: [\\n",
+            "token=Some(",
+            "token%3D%22",
+            "jdbc:oracle:a/b@",
             "a: '\\n- x",
         ] {
             hide(&part.repeat((1 << 18) / part.len()));

@@ -98,12 +98,8 @@ impl<'a> ModelClient<'a> {
             return Err(ModelFailure { why: "The model's answer is too long.".into(), again: None });
         };
         if !status.is_success() {
-            let said: String = String::from_utf8_lossy(&text).chars().take(500).collect();
-            tracing::warn!(
-                status = status.as_u16(),
-                said = hide(&said),
-                "a language model refuses a question"
-            );
+            let said: String = hide(&String::from_utf8_lossy(&text)).chars().take(500).collect();
+            tracing::warn!(status = status.as_u16(), said, "a language model refuses a question");
             let is_passing = status.is_server_error()
                 || matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT);
             let again = is_passing.then_some(pause.unwrap_or_default());
