@@ -170,7 +170,8 @@ impl Environment {
         let app = &self.app;
         let inbound =
             app.ledger.receive(&arrival, &app.worker, inbox::LEASE, Timestamp::now()).await.unwrap();
-        match inbox::handle(app, &inbound.expect("a new key is a new event")).await {
+        // The future is large, and a test with many of them would overflow its stack.
+        match Box::pin(inbox::handle(app, &inbound.expect("a new key is a new event"))).await {
             Handled::Shown => None,
             Handled::Private(card) => Some(card),
         }

@@ -29,15 +29,21 @@ async fn code(env: &Environment, who: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_code_of_a_mistyped_command_is_not_stored() {
+    let env = Environment::new("people_mistyped").await;
+    let code = code(&env, "console:bob").await;
+    types(&env, NEW, &format!("peple link {code}")).await;
+    env.app.ledger.record_strangers(Timestamp::now() + SignedDuration::from_hours(2)).await.unwrap();
+    let refused = format!("{:?}", env.records("ask.rejected").await);
+    assert!(refused.contains("peple link") && !refused.contains(&code), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_linked_identity_is_the_same_person_and_has_no_second_vote() {
     let env = Environment::new("people_link").await;
     let stranger = types(&env, NEW, "whoami").await;
     assert!(stranger.contains("I do not know") && stranger.contains("people link"), "{stranger}");
     let code = code(&env, "console:bob").await;
-    types(&env, "discord:G1:78", &format!("peple link {code}")).await;
-    env.app.ledger.record_strangers(Timestamp::now() + SignedDuration::from_hours(2)).await.unwrap();
-    let refused = format!("{:?}", env.records("ask.rejected").await);
-    assert!(refused.contains("peple link") && !refused.contains(&code), "{refused}");
     let linked = types(&env, NEW, &format!("People link {}.", code.to_lowercase())).await;
     assert!(linked.contains("You are bob in this chat"), "{linked}");
     assert!(types(&env, NEW, "whoami").await.contains("You are bob"));

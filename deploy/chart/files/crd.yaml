@@ -807,7 +807,9 @@ spec:
                         description: The target in the namespace of this object, such as deploy/checkout
                         type: string
                       to:
-                        description: The revision, as `describe` lists it; by default the one before the current
+                        description: >-
+                          The revision, as `describe` lists it; by default the release before the current
+                          one
                         maximum: 999999
                         minimum: 1
                         type: integer

@@ -304,7 +304,7 @@ fn step(healing: &heal::incident::Healing, fix: Fix) -> StepLine {
         None => ("working", "in progress"),
         Some(HealingResult::Effective) => ("done", "helped"),
         Some(HealingResult::Ineffective) => ("failed", "did not help"),
-        Some(HealingResult::NotDone) => ("failed", "not run"),
+        Some(HealingResult::NotDone) => ("waiting", "not run"),
     };
     let id = healing.request.short();
     StepLine { state: state.into(), text: format!("rule \"{}\", request {id}: {result}", healing.rule) }

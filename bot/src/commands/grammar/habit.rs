@@ -211,6 +211,9 @@ pub fn advice(words: &[Word]) -> Option<&'static str> {
             "Petrel has no `edit`. `apply` changes an object with a manifest. In the console, the form of \
              `apply` has an editor.",
         ),
+        "set" if second == "env" => {
+            Some("Petrel has no `set env`. `config-set` changes a ConfigMap, and `apply` changes any object.")
+        }
         "use" | "config" | "kubectx" | "kubens" => {
             Some("Petrel has no current context. Name the cluster and namespace with `-c` and `-n`.")
         }

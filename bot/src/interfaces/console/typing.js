@@ -109,8 +109,8 @@
         const whisper = parse(said.whisper);
         localise(whisper);
         messages.append(whisper);
-        // Leave the focus in the command line if the reader already types the next command.
-        if (!input.value || document.activeElement !== input) find("input[name=why]", whisper)?.focus();
+        // After a typed command, leave the focus. The next command must not become a reason.
+        if (form !== composer && document.activeElement !== input) find("input[name=why]", whisper)?.focus();
       }
       return true;
     } catch (error) {
