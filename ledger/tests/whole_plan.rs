@@ -100,12 +100,12 @@ async fn ending_a_run_whose_key_is_lost_frees_its_target() {
     let before = replica(&owner_url, &Keys::generate()).await;
     let (lost, _) = with_secret(&before, "checkout", allow()).await;
     let after = replica(&owner_url, &Keys::generate()).await;
-    assert_eq!(before.stranded_runs().await.unwrap(), []);
+    assert!(before.stranded_runs().await.unwrap().is_empty());
     before.claim_runs("w1", std::time::Duration::ZERO, 9, at(2)).await.unwrap();
     with_secret(&after, "checkout", allow()).await;
     assert_eq!(after.claim_runs("w2", LEASE, 9, at(2)).await.unwrap(), []);
 
-    assert_eq!(after.stranded_runs().await.unwrap(), [lost.id]);
+    assert_eq!(after.stranded_runs().await.unwrap(), [(lost.id, lost.plan.target.key())].into());
     after.end_stranded(lost.id, at(3)).await.unwrap();
     assert_eq!(after.claim_runs("w2", LEASE, 9, at(3)).await.unwrap().len(), 1);
 }

@@ -73,7 +73,16 @@ impl Action for Drill {
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
-        Box::pin(retry_on_conflict(move || plan(context)))
+        Box::pin(async move {
+            // The drill would take a temporary value for the previous state, and restore it later.
+            if let Some(other) = super::temporary::in_effect(&context).await?.first() {
+                return Err(PlanError::Invalid(format!(
+                    "request {0} has changed the target temporarily; wait, or end it with `cancel {0}`",
+                    other.id.short()
+                )));
+            }
+            retry_on_conflict(move || plan(context)).await
+        })
     }
 }
 

@@ -79,7 +79,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let wanted = wanted(&context.parameters["replicas"], now, limit("min"), limit("max"))
         .map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.words())))?;
     if wanted == now || (wanted < now && context.parameters["at_least"] == true) {
-        return Err(PlanError::Nothing(format!("{} has {now} replicas", subject.words())));
+        let temporary = super::temporary::in_effect(&context).await?;
+        let scaled = temporary.iter().find(|other| other.plan.action == DEFINITION.name);
+        let until = scaled.map(|other| format!(", but only until request {} ends", other.id.short()));
+        let why = format!("{} has {now} replicas{}", subject.words(), until.unwrap_or_default());
+        return Err(PlanError::Nothing(why));
     }
     let change = json!({"spec": {"replicas": wanted}});
     let dry_run = Draft::new(&subject, PatchKind::Merge, change);

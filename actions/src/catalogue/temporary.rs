@@ -61,29 +61,31 @@ pub async fn temporary(context: PlanContext<'_>, plan: Plan) -> Result<Plan, Pla
     })
 }
 
-/// Fails if a running temporary change has written one of the same fields.
-/// The new plan would take that temporary value for the previous state, and so make it permanent.
-async fn check_overlap(context: &PlanContext<'_>, plan: &Plan) -> Result<(), PlanError> {
-    let (Some(ledger), Some(Step::Patch { body, .. })) = (context.ledger, plan.steps.first()) else {
-        return Ok(());
-    };
+/// Returns the temporary changes of the target that other requests have made, and not yet undone.
+pub async fn in_effect(context: &PlanContext<'_>) -> Result<Vec<Request>, PlanError> {
+    let Some(ledger) = context.ledger else { return Ok(Vec::new()) };
     let filter = RequestFilter {
         states: vec![RequestState::Running, RequestState::Verifying],
-        targets: vec![plan.target.key()],
+        targets: vec![context.target.key()],
         limit: 20,
         ..RequestFilter::default()
     };
-    let running = ledger.requests(&filter).await.map_err(|error| PlanError::Busy(error.to_string()))?;
-    let overlaps = |other: &&Request| {
+    let mut running = ledger.requests(&filter).await.map_err(|error| PlanError::Busy(error.to_string()))?;
+    running.retain(|other| other.id != context.request && other.plan.flow.undo == UndoWhen::Always);
+    Ok(running)
+}
+
+/// Fails if a running temporary change has written one of the same fields.
+/// The new plan would take that temporary value for the previous state, and so make it permanent.
+async fn check_overlap(context: &PlanContext<'_>, plan: &Plan) -> Result<(), PlanError> {
+    let Some(Step::Patch { body, .. }) = plan.steps.first() else { return Ok(()) };
+    let overlaps = |other: &Request| {
         let mut steps = other.plan.steps.iter().map(|step| step.shown());
-        other.id != context.request
-            && other.plan.flow.undo == UndoWhen::Always
-            && steps
-                .any(|step| matches!(step, Step::Patch { body: theirs, .. } if share_a_field(body, theirs)))
+        steps.any(|step| matches!(step, Step::Patch { body: theirs, .. } if share_a_field(body, theirs)))
     };
-    let Some(other) = running.iter().find(overlaps) else { return Ok(()) };
+    let Some(other) = in_effect(context).await?.into_iter().find(overlaps) else { return Ok(()) };
     Err(PlanError::Invalid(format!(
-        "request {0} has already changed this temporarily; end it first with `cancel {0}`, or leave out --for",
+        "request {0} has already changed this temporarily; end it first with `cancel {0}`",
         other.id.short()
     )))
 }

@@ -226,10 +226,9 @@ impl<'a> Attempt<'a> {
     /// Returns how long to wait for a cluster that does not respond.
     /// Petrel waits as long as verification may take, up to a limit, because a Job can take a day.
     pub fn patience(&self) -> Duration {
-        if self.must_undo() { PATIENCE_AT_THE_END } else { self.usual_patience() }
-    }
-
-    fn usual_patience(&self) -> Duration {
+        if self.must_undo() {
+            return PATIENCE_AT_THE_END;
+        }
         Duration::from_secs(u64::from(self.plan().verify.within_s)).min(LONGEST_PATIENCE)
     }
 
@@ -242,7 +241,8 @@ impl<'a> Attempt<'a> {
     /// A change that must not stay also outlasts brief refusals, such as during a token rotation.
     pub fn may_retry(&self, error: &ClusterError, began: Instant) -> bool {
         let is_refusal = matches!(error, ClusterError::Forbidden { .. } | ClusterError::Invalid { .. });
-        is_transient(error) || is_refusal && self.must_undo() && began.elapsed() < self.usual_patience()
+        is_transient(error)
+            || is_refusal && self.must_undo() && began.elapsed() < self.runner.config.retry_refused_undo
     }
 
     pub fn record(&self, phase: Phase, index: u32) -> Option<&StepRecord> {

@@ -40,11 +40,11 @@ pub(super) async fn report_missing(ledger: Ledger, stop: CancellationToken) {
 
 /// `since` remembers when this replica first saw each run without a worker.
 async fn end_stranded(ledger: &Ledger, since: &mut HashMap<RequestId, Instant>) -> Result<(), LedgerError> {
-    let ids = ledger.stranded_runs().await?;
-    since.retain(|id, _| ids.contains(id));
-    for id in ids {
+    let stranded = ledger.stranded_runs().await?;
+    since.retain(|id, _| stranded.contains_key(id));
+    for (id, target) in stranded {
         if since.entry(id).or_insert_with(Instant::now).elapsed() >= LOST_AFTER {
-            tracing::error!(request.id = %id, "ended a run whose key no replica has; check its target by hand");
+            tracing::error!(request.id = %id, target, "ended a run whose key no replica has; check its target by hand");
             ledger.end_stranded(id, Timestamp::now()).await?;
         }
     }

@@ -107,7 +107,7 @@ impl Attempt<'_> {
     }
 
     /// Shows a line on the card. An empty line removes it.
-    async fn show_progress(&self, line: &str) -> Result<()> {
+    pub async fn show_progress(&self, line: &str) -> Result<()> {
         self.hold.write(|| self.runner.ledger.progress(self.hold.fence(), line, Timestamp::now())).await
     }
 

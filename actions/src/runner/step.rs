@@ -97,7 +97,7 @@ impl Attempt<'_> {
     ) -> Result<StepResult> {
         let began = Instant::now();
         let give_up = began + self.patience();
-        let mut pace = pace();
+        let (mut pace, mut has_warned) = (pace(), false);
         // Retry quickly after a conflict, to get in between a busy controller's writes.
         let mut busy = Pace::new(Duration::from_millis(5), Duration::from_millis(250));
         let (taken, seen) = loop {
@@ -162,6 +162,10 @@ impl Attempt<'_> {
             }
             tracing::debug!(%error, step = context.index, "the step is not complete yet; retrying");
             let busy_object = matches!(error, ClusterError::Conflict { .. });
+            if self.must_undo() && !busy_object && !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(%error, "cannot undo a change yet; trying again");
+                self.show_progress(&format!("Not undone yet. Trying again: {error}")).await?;
+            }
             self.hold.pause(if busy_object { busy.next() } else { pace.next() }).await?;
         };
         let mut done = StepOutcome::done(&context.intent, seen.as_ref(), Timestamp::now());

@@ -19,6 +19,8 @@ pub struct RunnerConfig {
     pub lease: Duration,
     /// How long a new container without a readiness probe must run before a change is verified.
     pub stable_for: Duration,
+    /// How long to repeat the undo of a temporary change or a drill if the cluster refuses it.
+    pub retry_refused_undo: Duration,
 }
 
 #[derive(Clone)]

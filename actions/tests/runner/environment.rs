@@ -106,6 +106,7 @@ impl Parts {
                 concurrency: 16,
                 lease,
                 stable_for: self.stable_for,
+                retry_refused_undo: Duration::from_secs(5),
             },
             starts: Histogram::new([1.0]),
             rooms: BTreeMap::new(),

@@ -339,8 +339,7 @@ async fn a_temporary_change_outlasts_a_brief_refusal_and_calls_people_after_a_lo
     let env = environment("steps_temporary_refused").await;
     let _runner = env.runner("w1").await;
     for (refusals, end, replicas) in [(3, RequestState::Succeeded, 2), (u32::MAX, RequestState::Unknown, 3)] {
-        let patience = |plan: &mut Plan| plan.verify.within_s = 5;
-        let id = env.ask_with("scale deploy/checkout 3 --for 1h", patience).await;
+        let id = env.ask("scale deploy/checkout 3 --for 1h").await;
         let is_in_effect = async || {
             let view = env.view(id).await;
             view.request.plan.temporary_until(&view.steps).and(view.run?.waits_for)
@@ -359,8 +358,12 @@ async fn a_second_temporary_change_of_the_same_field_is_refused() {
     let _runner = env.runner("w1").await;
     let id = env.ask("scale deploy/checkout 4 --for 1h").await;
     paused(&env, id).await;
-    let why = env.refused("scale deploy/checkout 6 --for 2h").await;
-    assert!(why.contains(&format!("cancel {}", id.short())), "{why}");
+    for line in
+        ["scale deploy/checkout 6 --for 2h", "drill bad-image deploy/checkout", "scale deploy/checkout 4"]
+    {
+        let why = env.refused(line).await;
+        assert!(why.contains(&format!("request {}", id.short())), "{line}: {why}");
+    }
     env.planned("set-image deploy/checkout app=shop/app:2 --for 2h", |_| {}).await;
 }
 

@@ -4,7 +4,7 @@
 use super::outbox::NEWS;
 use crate::access::needs::wanted_votes;
 use crate::app::App;
-use crate::cards::{Card, draw};
+use crate::cards::{Card, Tone, draw};
 use crate::commands::people;
 use crate::config::Notice;
 use heal::{incident::Incident, react::incident_of};
@@ -43,7 +43,12 @@ pub async fn work(app: App) {
 }
 
 async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
-    let Some(view) = app.ledger.view(due.request).await? else { return app.ledger.posted(due).await };
+    let Some(view) = app.ledger.view(due.request).await? else {
+        if due.notice == Notice::Unknown {
+            post_unreadable(app, due).await?;
+        }
+        return app.ledger.posted(due).await;
+    };
     let request = &view.request;
     let cluster = &request.plan.target.cluster;
     let mut places: BTreeSet<&Place> = app.config.hearing(due.notice, cluster).collect();
@@ -114,6 +119,25 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
         }
     }
     app.ledger.posted(due).await
+}
+
+/// Reports the unknown result of a request that Petrel cannot verify. Shows nothing from its row.
+async fn post_unreadable(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
+    let id = due.request;
+    let card = draw::json(&Card {
+        text: Some(format!(
+            "Its key is missing, or somebody changed it in the database. Petrel undoes nothing. Search \
+             Petrel's log for `{id}`, and check the target by hand."
+        )),
+        ..Card::titled(Tone::Urgent, format!("Petrel cannot finish request {}", id.short()))
+    });
+    let clusters = app.clusters.names();
+    let places: BTreeSet<&Place> =
+        clusters.iter().flat_map(|cluster| app.config.hearing(Notice::Unknown, cluster)).collect();
+    for place in places {
+        app.ledger.post(&format!("unknown:{id}:{}:{place}", due.revision), place, None, &card).await?;
+    }
+    Ok(())
 }
 
 /// Whether the request appears on a card that the room already shows. Chats notify nobody about

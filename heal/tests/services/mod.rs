@@ -80,6 +80,7 @@ impl Environment {
                 concurrency: 4,
                 lease: Duration::from_secs(1),
                 stable_for: Duration::ZERO,
+                retry_refused_undo: Duration::ZERO,
             },
             starts: Histogram::new([1.0]),
             rooms: BTreeMap::new(),

@@ -5,6 +5,7 @@ use crate::store::error::corrupt;
 use crate::{Encrypted, KeyError, Keys, Ledger, Plan, Request, RequestId, Result, sql};
 use jiff::Timestamp;
 use sqlx::PgConnection;
+use std::collections::HashMap;
 
 /// Stores the encrypted plan of a new revision if the request can still run. When the request ends,
 /// the database trigger `request_over` deletes it.
@@ -49,15 +50,16 @@ impl Ledger {
     }
 
     /// Lists requests whose run needs a worker and has none, and for which this process lacks the key.
-    pub async fn stranded_runs(&self) -> Result<Vec<RequestId>> {
-        let query = sqlx::query_scalar!(
-            "select u.request from run u join encrypted_plan p on p.request = u.request and p.revision = u.revision
+    /// Each comes with its target, which nothing verifies.
+    pub async fn stranded_runs(&self) -> Result<HashMap<RequestId, String>> {
+        let query = sqlx::query!(
+            "select u.request, u.target from run u join encrypted_plan p on p.request = u.request and p.revision = u.revision
              where u.ended_at is null and p.key <> all($1)
                and (u.lease_until < now() or u.lease_until is null and u.waits_for is null)",
             &self.keys.ids()[..]
         );
-        let ids = query.fetch_all(&self.pool).await.map_err(sql("look for runs without a key"))?;
-        Ok(ids.into_iter().map(RequestId).collect())
+        let rows = query.fetch_all(&self.pool).await.map_err(sql("look for runs without a key"))?;
+        Ok(rows.into_iter().map(|row| (RequestId(row.request), row.target)).collect())
     }
 
     /// Ends a run for which no replica has the key. Otherwise it would block its target for ever.
