@@ -49,7 +49,7 @@ impl Ledger {
         query.fetch_all(&self.pool).await.map_err(sql("look for missing keys"))
     }
 
-    /// Lists requests whose run needs a worker and has none, and for which this process lacks the key.
+    /// Lists requests whose run waits for a worker, and whose key this process lacks.
     /// Each comes with its target, which nothing verifies.
     pub async fn stranded_runs(&self) -> Result<HashMap<RequestId, String>> {
         let query = sqlx::query!(

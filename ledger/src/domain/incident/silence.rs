@@ -110,7 +110,7 @@ impl Silence {
                 cluster == event.text("cluster", None)
                     && namespace.is_none_or(|namespace| namespace == event.text("namespace", None))
             }
-            // A missing cluster or namespace is no wildcard. The policy has allowed only this target.
+            // A missing cluster or namespace is no wildcard. The policy allowed only this target.
             None => self.matcher == Matcher::of(&Group::of(event)),
         };
         is_covered && (self.from..self.until).contains(&now)
