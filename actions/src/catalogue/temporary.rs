@@ -5,7 +5,7 @@ use super::action::{Action, PlanContext, PlanError};
 use super::parameter::{Kind, Parameter};
 use crate::gitops;
 use crate::objects::duration;
-use ledger::{Condition, Flow, Plan, Request, RequestFilter, RequestState, Step, UndoWhen, Verify};
+use ledger::{Condition, Flow, Plan, Request, Step, UndoWhen, Verify};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -61,23 +61,29 @@ pub async fn temporary(context: PlanContext<'_>, plan: Plan) -> Result<Plan, Pla
     })
 }
 
-/// Returns the temporary changes of the target that other requests have made, and not yet undone.
-pub async fn in_effect(context: &PlanContext<'_>) -> Result<Vec<Request>, PlanError> {
+/// Returns the other requests that are running on the target.
+async fn running(context: &PlanContext<'_>) -> Result<Vec<Request>, PlanError> {
     let Some(ledger) = context.ledger else { return Ok(Vec::new()) };
-    let filter = RequestFilter {
-        states: vec![RequestState::Running, RequestState::Verifying],
-        targets: vec![context.target.key()],
-        limit: 20,
-        ..RequestFilter::default()
-    };
-    let mut running = ledger.requests(&filter).await.map_err(|error| PlanError::Busy(error.to_string()))?;
-    running.retain(|other| other.id != context.request && other.plan.flow.undo == UndoWhen::Always);
-    Ok(running)
+    let others = ledger.running_beside(context.request, context.target).await;
+    others.map_err(|error| PlanError::Busy(error.to_string()))
 }
 
-/// Fails if a running temporary change has written one of the same fields.
-/// The new plan would take that temporary value for the previous state, and so make it permanent.
+/// Returns the temporary changes of the target that other requests have made, and not yet undone.
+pub async fn in_effect(context: &PlanContext<'_>) -> Result<Vec<Request>, PlanError> {
+    let mut others = running(context).await?;
+    others.retain(|other| other.plan.flow.undo == UndoWhen::Always);
+    Ok(others)
+}
+
+/// Fails if a drill is running, or if a temporary change has written one of the same fields.
+/// The new plan would take their values for the previous state, and so make them permanent.
 async fn check_overlap(context: &PlanContext<'_>, plan: &Plan) -> Result<(), PlanError> {
+    if let Some(drill) = running(context).await?.iter().find(|other| other.plan.fault().is_some()) {
+        return Err(PlanError::Invalid(format!(
+            "drill {} is running, and the end of a temporary change would bring its fault back; leave out --for",
+            drill.id.short()
+        )));
+    }
     let Some(Step::Patch { body, .. }) = plan.steps.first() else { return Ok(()) };
     let overlaps = |other: &Request| {
         let mut steps = other.plan.steps.iter().map(|step| step.shown());

@@ -16,6 +16,8 @@ use serde_json::Value;
 
 /// How long to wait until a resumed GitOps tool has synced.
 const SYNCS_WITHIN: SignedDuration = SignedDuration::from_secs(60);
+/// How long the end of a drill waits for a repair that is still running.
+const REPAIR_ENDS_WITHIN: SignedDuration = SignedDuration::from_mins(30);
 
 /// The current state of the object that an undo step restores.
 enum Now {
@@ -140,9 +142,19 @@ impl Attempt<'_> {
                 Box::pin(self.outside(Phase::Undo, index, step)).await?
             }
             None => {
-                let mut pace = pace();
+                let (mut pace, give_up) = (pace(), Timestamp::now() + REPAIR_ENDS_WITHIN);
                 loop {
+                    let is_repairing = self.is_drill_under_repair().await?;
                     let ended = match self.untouched(step).await? {
+                        // If the repair fails, its undo brings the fault back. So wait for its end.
+                        Now::Changed(_) if is_repairing && Timestamp::now() < give_up => {
+                            self.hold.pause(pace.next()).await?;
+                            continue;
+                        }
+                        Now::Changed(_) if is_repairing => Undone::Failed(format!(
+                            "another request is still changing {}, and its undo would bring the fault back",
+                            name(step)
+                        )),
                         Now::Unchanged(seen) => {
                             self.begin_undo(because, begun).await?;
                             match self.first_try(Phase::Undo, index, step, Some(&seen)).await? {
@@ -181,6 +193,16 @@ impl Attempt<'_> {
             StepResult::Failed(why) => Undone::Failed(why),
             taken => taken.failure_reason().map_or(Undone::Done, Undone::Refused),
         })
+    }
+
+    /// Returns true if this run is a drill, and another request is running on its target.
+    async fn is_drill_under_repair(&self) -> Result<bool> {
+        if self.plan().fault().is_none() {
+            return Ok(false);
+        }
+        let (ledger, request) = (&self.runner.ledger, self.request());
+        let others = self.hold.write(|| ledger.running_beside(request.id, &request.plan.target)).await?;
+        Ok(!others.is_empty())
     }
 
     pub async fn begin_undo(&self, because: &str, begun: &mut bool) -> Result<()> {

@@ -72,6 +72,22 @@ async fn a_failed_repair_does_not_stop_a_drill_from_removing_its_fault() {
 }
 
 #[tokio::test]
+async fn the_undo_of_a_repair_does_not_leave_the_fault_of_a_drill_behind() {
+    let (env, id, before) = broken("drill_late_undo", "drill bad-image deploy/checkout --for 10m").await;
+    let _runner = env.runner("w1").await;
+    env.until(id, &[RequestState::Verifying]).await;
+    let why = env.refused("set-image deploy/checkout app=shop/app:2 --for 1h").await;
+    assert!(why.contains("leave out --for"), "{why}");
+
+    let repair = env.ask("set-image deploy/checkout app=crash").await;
+    env.until(repair, &[RequestState::Verifying]).await;
+    env.cancel(id).await;
+    env.end(repair).await;
+    env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(template(&env), before);
+}
+
+#[tokio::test]
 async fn a_cancelled_drill_repairs_what_it_broke() {
     let (env, id, before) = broken("drill_cancelled", "drill bad-image deploy/checkout --for 10m").await;
     let _runner = env.runner("w1").await;

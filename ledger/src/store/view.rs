@@ -193,6 +193,19 @@ impl Ledger {
         Ok(found)
     }
 
+    /// Returns the requests other than `own` that are running or verifying on a target.
+    pub async fn running_beside(&self, own: RequestId, target: &Target) -> Result<Vec<Request>> {
+        let filter = RequestFilter {
+            states: vec![RequestState::Running, RequestState::Verifying],
+            targets: vec![target.key()],
+            limit: 20,
+            ..RequestFilter::default()
+        };
+        let mut running = self.requests(&filter).await?;
+        running.retain(|other| other.id != own);
+        Ok(running)
+    }
+
     /// Reads one page, with the time when each request was made. Forged requests are included.
     async fn request_rows(
         &self,
