@@ -63,6 +63,29 @@ async fn many_processes_may_want_a_fresh_database_at_once() {
 }
 
 #[tokio::test]
+async fn the_database_of_an_ended_test_is_reused_empty_unless_its_schema_has_changed() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = PrivatePostgres::start(dir.path()).await.unwrap();
+    let admin = owner(&server.url().replacen("petrel@", "postgres@", 1)).await;
+    let state = "select current_database()::text, oid::int8, (select count(*) from entry)
+                 from pg_database where datname = current_database()";
+    let mut before = None;
+    let insert = "insert into entry (at, kind, actor, body) values (now(), 'test.said', 'test', '{}')";
+    for (change, is_reused) in [(insert, false), ("alter table seal disable trigger user", true), ("", false)]
+    {
+        let database = owner(&server.database("reuse").await.unwrap().1).await;
+        let (name, oid, rows): (String, i64, i64) = sqlx::query_as(state).fetch_one(&database).await.unwrap();
+        assert_eq!((before.replace(oid) == Some(oid), rows), (is_reused, 0));
+        sqlx::raw_sql(change).execute(&database).await.unwrap();
+        database.close().await;
+        // No process has such a large id.
+        let ended = format!("alter database {name} rename to test_999999999_reuse");
+        sqlx::raw_sql(AssertSqlSafe(ended)).execute(&admin).await.unwrap();
+    }
+    server.stop().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_killed_server_recovers_without_data_loss() {
     let dir = tempfile::tempdir().unwrap();
     let server = PrivatePostgres::start(dir.path()).await.unwrap();

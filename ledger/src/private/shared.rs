@@ -1,18 +1,52 @@
-//! One PostgreSQL server for all tests, with a new database for each test.
+//! One PostgreSQL server for all tests, with an empty database for each test.
+//!
+//! Creating a database copies 660 files, which takes longer than most tests. So a test empties and
+//! reuses the database of a process that has ended.
 
 use super::error::{PrivateError, file};
 use super::place::open_lock;
 use super::{OWNER, PrivatePostgres, SERVING};
 use crate::{Keys, Ledger};
+use rustix::io::Errno;
+use rustix::process::{Pid, test_kill_process};
 use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// How long an unused test database is kept.
-const TEST_DATABASE_LASTS_S: u64 = 15 * 60;
-
 /// Options that make the tests' server fast. It may lose data if the machine crashes.
-const FAST: &str = "-c fsync=off -c synchronous_commit=off -c full_page_writes=off";
+const FAST: &str = "-c fsync=off -c synchronous_commit=off -c full_page_writes=off \
+                    -c wal_level=minimal -c max_wal_senders=0";
+
+/// Returns a hash that changes with the schema, the permissions and the statistics of a database,
+/// and when a table becomes large. `xmin` changes with every update of a row.
+const FINGERPRINT: &str = "select md5(string_agg(part, ',')) from (
+    select xmin::text || reltuples || (pg_relation_size(oid) > 200000) as part from pg_class
+        where relnamespace = 'public'::regnamespace and relname !~ '^_sqlx'
+    union all select xmin::text from pg_attribute where attrelid >= 16384
+    union all select xmin::text from pg_proc where oid >= 16384
+    union all select oid::text || tgenabled::text from pg_trigger
+    union all select xmin::text from pg_constraint
+    union all select xmin::text from pg_namespace
+    union all select xmin::text from _sqlx_migrations
+    order by part) parts";
+
+/// Deletes all rows and restarts all sequences. The role `replica` switches all triggers off,
+/// except those of the audit log.
+const EMPTY: &str = "set session_replication_role = replica;
+    alter table entry disable trigger entry_append_only;
+    alter table seal disable trigger seal_append_only;
+    do $$ declare one record; begin
+        for one in select oid::regclass as name, relkind from pg_class
+            where relnamespace = 'public'::regnamespace and relkind in ('r', 'S')
+              and relname <> '_sqlx_migrations' and pg_relation_size(oid) > 0
+        loop
+            if one.relkind = 'S' then perform setval(one.name, 1, false);
+            else execute format('delete from %s', one.name);
+            end if;
+        end loop;
+    end $$;
+    alter table entry enable always trigger entry_append_only;
+    alter table seal enable always trigger seal_append_only";
 
 /// The directory of the tests' server. `PETREL_TEST_POSTGRES` overrides the default.
 pub fn test_dir() -> PathBuf {
@@ -61,70 +95,93 @@ impl PrivatePostgres {
             .map_err(file("lock", dir))?;
         let server = PrivatePostgres::prepare(dir).await?;
         server.up(FAST).await?;
-        server.drop_old_test_databases().await?;
         drop(lock);
         Ok(server)
     }
 
-    /// Creates a migrated database with a unique name. Returns the URL for the serving role, and
-    /// the URL for the owner.
+    /// Provides an empty, migrated database for the lifetime of this process. Returns the URL for
+    /// the serving role, and the URL for the owner.
     pub async fn database(&self, name: &str) -> Result<(String, String), PrivateError> {
-        let template = self.template().await?;
         let name: String =
             name.chars().filter(|c| c.is_ascii_alphanumeric()).take(30).collect::<String>().to_lowercase();
         let unique = uuid::Uuid::new_v4().simple().to_string();
-        let name = format!("test_{}_{name}_{}", jiff::Timestamp::now().as_second(), &unique[..8]);
+        let name = format!("test_{}_{name}_{}", std::process::id(), &unique[..8]);
         let mut admin = self.admin("postgres").await?;
-        admin
-            .execute(AssertSqlSafe(format!("create database {name} template {template} owner {OWNER}")))
-            .await?;
+        let (template, fingerprint) = self.template(&mut admin).await?;
+        if !self.reuse(&mut admin, &name, &fingerprint).await? {
+            let create = format!("create database {name} template {template} owner {OWNER}");
+            admin.execute(AssertSqlSafe(create)).await?;
+        }
         admin.close().await?;
         Ok((self.url_of(&name, SERVING), self.url_of(&name, OWNER)))
     }
 
-    /// Returns the name of a migrated template database. It is created once for each schema
-    /// version.
-    async fn template(&self) -> Result<String, PrivateError> {
-        let template = format!("petrel_template_{}", crate::schema_hash());
-        let known = "SELECT 1 FROM pg_database WHERE datname = $1";
-        let mut admin = self.admin("postgres").await?;
-        if sqlx::query(known).bind(&template).fetch_optional(&mut admin).await?.is_none() {
-            sqlx::query("SELECT pg_advisory_lock(hashtext('petrel_template'))").execute(&mut admin).await?;
-            if sqlx::query(known).bind(&template).fetch_optional(&mut admin).await?.is_none() {
-                let making = format!("{template}_making");
-                admin
-                    .execute(AssertSqlSafe(format!("DROP DATABASE IF EXISTS {making} WITH (FORCE)")))
-                    .await?;
-                admin.execute(AssertSqlSafe(format!("CREATE DATABASE {making} OWNER {OWNER}"))).await?;
-                Ledger::migrate(&self.url_of(&making, OWNER), SERVING).await?;
-                // PostgreSQL cannot copy a template while somebody is connected to it.
-                admin
-                    .execute(AssertSqlSafe(format!("ALTER DATABASE {making} ALLOW_CONNECTIONS false")))
-                    .await?;
-                admin.execute(AssertSqlSafe(format!("ALTER DATABASE {making} RENAME TO {template}"))).await?;
+    /// Renames and empties the database of a process that has ended. Returns false if there is
+    /// none. Drops the databases whose fingerprint has changed.
+    async fn reuse(
+        &self,
+        admin: &mut PgConnection,
+        name: &str,
+        fingerprint: &str,
+    ) -> Result<bool, PrivateError> {
+        let idle = sqlx::query_as(
+            "select datname::text, split_part(datname, '_', 2)::int from pg_database d
+             where datname ~ '^test_[0-9]{1,9}_'
+               and not exists (select from pg_stat_activity a where a.datid = d.oid)",
+        );
+        let idle: Vec<(String, i32)> = idle.fetch_all(&mut *admin).await?;
+        for (old, _) in idle.into_iter().filter(|(_, process)| has_ended(*process)) {
+            // If several tests want the same database, only the first can rename it.
+            if admin.execute(AssertSqlSafe(format!("alter database {old} rename to {name}"))).await.is_err() {
+                continue;
             }
+            let mut inside = self.admin(name).await?;
+            let found = sqlx::query_scalar::<_, String>(FINGERPRINT).fetch_one(&mut inside).await;
+            let is_empty =
+                found.is_ok_and(|found| found == fingerprint) && inside.execute(EMPTY).await.is_ok();
+            inside.close().await?;
+            if is_empty {
+                return Ok(true);
+            }
+            admin.execute(AssertSqlSafe(format!("drop database {name} with (force)"))).await?;
         }
-        admin.close().await?;
-        Ok(template)
+        Ok(false)
     }
 
-    /// Deletes old test databases. Tests cannot be relied on to clean up, because they may be
-    /// killed.
-    async fn drop_old_test_databases(&self) -> Result<(), PrivateError> {
-        let mut admin = self.admin("postgres").await?;
-        let query = sqlx::query_as(
-            "SELECT datname::text FROM pg_database d
-             WHERE datname ~ '^test_[0-9]+_'
-               AND split_part(datname, '_', 2)::bigint < extract(epoch FROM now()) - $1
-               AND NOT EXISTS (SELECT FROM pg_stat_activity a WHERE a.datid = d.oid)
-             LIMIT 1",
-        )
-        .bind(TEST_DATABASE_LASTS_S as i64);
-        let old: Vec<(String,)> = query.fetch_all(&mut admin).await?;
-        for (name,) in old {
-            admin.execute(AssertSqlSafe(format!("DROP DATABASE IF EXISTS {name}"))).await?;
+    /// Returns the name and the fingerprint of a migrated template database. It is created once for
+    /// each schema version.
+    async fn template(&self, admin: &mut PgConnection) -> Result<(String, String), PrivateError> {
+        let template = format!("petrel_template_{}", crate::schema_hash());
+        let known = || {
+            let query = "select coalesce(shobj_description(oid, 'pg_database'), '') from pg_database where datname = $1";
+            sqlx::query_scalar::<_, String>(query).bind(template.clone())
+        };
+        if let Some(fingerprint) = known().fetch_optional(&mut *admin).await? {
+            return Ok((template, fingerprint));
         }
-        admin.close().await?;
-        Ok(())
+        admin.execute("select pg_advisory_lock(hashtext('petrel_template'))").await?;
+        if known().fetch_optional(&mut *admin).await?.is_none() {
+            let making = format!("{template}_making");
+            admin.execute(AssertSqlSafe(format!("drop database if exists {making} with (force)"))).await?;
+            admin.execute(AssertSqlSafe(format!("create database {making} owner {OWNER}"))).await?;
+            Ledger::migrate(&self.url_of(&making, OWNER), SERVING).await?;
+            let mut inside = self.admin(&making).await?;
+            let fingerprint: String = sqlx::query_scalar(FINGERPRINT).fetch_one(&mut inside).await?;
+            inside.close().await?;
+            // PostgreSQL cannot copy a template while somebody is connected to it.
+            let finish = format!(
+                "comment on database {making} is '{fingerprint}';
+                 alter database {making} allow_connections false;
+                 alter database {making} rename to {template}"
+            );
+            admin.execute(AssertSqlSafe(finish)).await?;
+        }
+        admin.execute("select pg_advisory_unlock_all()").await?;
+        let fingerprint = known().fetch_one(admin).await?;
+        Ok((template, fingerprint))
     }
+}
+
+fn has_ended(process: i32) -> bool {
+    Pid::from_raw(process).is_some_and(|process| test_kill_process(process) == Err(Errno::SRCH))
 }
