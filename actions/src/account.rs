@@ -54,11 +54,24 @@ pub struct Roles {
     pub people: Vec<KubernetesUser>,
 }
 
+/// The result of [`create`].
+pub struct Account {
+    /// A kubeconfig with the account's token.
+    pub credentials: String,
+    /// False if the service account existed already.
+    pub is_new: bool,
+    pub has_kept_roles: bool,
+}
+
 /// Creates or updates the service account with its roles and a token that does not expire.
-/// Returns a kubeconfig with the token, and whether the account has kept its earlier roles.
-pub async fn create(admin: &ClusterConfig, roles: Roles) -> Result<(String, bool)> {
+pub async fn create(admin: &ClusterConfig, roles: Roles) -> Result<Account> {
     let Roles { is_read_only, replaces, people } = roles;
     let cluster = Clusters::new(vec![admin.clone()]).get(&admin.name)?;
+    let is_new = match cluster.get(&ObjectRef::new("v1", "ServiceAccount", Some(NAME), NAME)).await {
+        Ok(_) => false,
+        Err(ClusterError::NotFound { .. }) => true,
+        Err(error) => return Err(error),
+    };
     let keeps = !replaces && cluster.find(&rbac("ClusterRole", "petrel-read")).await?.is_some();
     let kept: &[&str] = if keeps { &["petrel-read", "petrel-change"] } else { &[] };
     let other = |message: String| ClusterError::Other { cluster: admin.name.clone(), message };
@@ -86,7 +99,8 @@ pub async fn create(admin: &ClusterConfig, roles: Roles) -> Result<(String, bool
             secret["data"]["token"].as_str().and_then(|text| BASE64_STANDARD.decode(text).ok())
         {
             let token = String::from_utf8(token).map_err(|error| other(error.to_string()))?;
-            return Ok((kubeconfig(admin, token).map_err(other)?, keeps));
+            let credentials = kubeconfig(admin, token).map_err(other)?;
+            return Ok(Account { credentials, is_new, has_kept_roles: keeps });
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }

@@ -32,6 +32,10 @@ use tracing::{Instrument, debug_span};
 
 /// The rule name in refusals of the external compliance check.
 pub(crate) const COMPLIANCE: &str = "compliance";
+/// Why the policy does not decide again about a stored request. Names no group, because others
+/// read it too.
+pub(crate) const LOST_GROUPS: &str =
+    "The requester has signed out or lost a group since the first request. Request the change again.";
 /// Maximum time for planning. People in a chat should not have to wait longer.
 const PLAN_DEADLINE: Duration = Duration::from_secs(10);
 /// The form of a code for `people link`.
@@ -76,7 +80,9 @@ struct PlannedRequest {
 enum Unplanned {
     NoPlan(String),
     Nothing(String),
-    Unknown(Refusal),
+    /// The requester is unknown or has lost groups, the action does not exist, or another request
+    /// occupies the target.
+    Declined(Refusal),
     /// The policy refuses every possible plan.
     Refused(Explained),
     Ledger(LedgerError),
@@ -162,10 +168,16 @@ impl Gate {
         ask.target = cluster::exact(ask.target);
         let policy = self.policy.current();
         let Some(who) = identity::who(&policy, &self.ledger, &ask.actor).await? else {
-            return self.reject(&ask, Unplanned::Unknown(stranger(&policy, &ask.actor)), now).await;
+            return self.reject(&ask, Unplanned::Declined(stranger(&policy, &ask.actor)), now).await;
         };
         // The policy file and the linked identities say who the requester is, not the interface.
         ask.person = who.person.clone();
+        // Only a copy of a stored request has groups here, such as the next one of `--then`.
+        if policy.has_lost_any(&who, &ask.oidc_groups) {
+            let refusal = Refusal::Policy { reason: LOST_GROUPS.into() };
+            return self.reject(&ask, Unplanned::Declined(refusal), now).await;
+        }
+        ask.oidc_groups = policy.oidc_groups_of(&who);
         // Remove the text of attached files. Only the encrypted plan contains it.
         let with_files = ask.parameters;
         ask.parameters = catalogue::without_files(&ask.action, &with_files);
@@ -192,6 +204,8 @@ impl Gate {
             && ask.parameters == with_files
             && let Some(request) = self.same_awaiting(&ask, &shown, &decision, now).await?
         {
+            let why = format!("already requested: request {} is waiting for approval", request.id.short());
+            self.reject(&ask, Unplanned::Nothing(why), now).await?;
             return Ok(Submitted::Request { request: Box::new(request), fresh: false });
         }
         loop {
@@ -333,7 +347,7 @@ impl Gate {
         now: Timestamp,
     ) -> Result<PlannedRequest, Unplanned> {
         let Some(action) = catalogue::action(&ask.action) else {
-            return Err(Unplanned::Unknown(unknown_action(&ask.action)));
+            return Err(Unplanned::Declined(unknown_action(&ask.action)));
         };
         let cluster = match self.clusters.get(&ask.target.cluster) {
             Ok(cluster) => cluster,
@@ -374,6 +388,7 @@ impl Gate {
                 Ok(PlannedRequest { cluster, plan, shown, activity })
             }
             Ok(Err(error @ PlanError::Nothing(_))) => Err(Unplanned::Nothing(error.to_string())),
+            Ok(Err(PlanError::Occupied(reason))) => Err(Unplanned::Declined(Refusal::Policy { reason })),
             Ok(Err(error)) => Err(Unplanned::NoPlan(error.to_string())),
             Err(_) => {
                 let (name, limit) = (cluster.name(), PLAN_DEADLINE.as_secs());
@@ -394,7 +409,7 @@ impl Gate {
         let (because, rule, submitted) = match unplanned {
             Unplanned::NoPlan(why) => (why.clone(), None, Submitted::NoPlan(why)),
             Unplanned::Nothing(why) => (why.clone(), None, Submitted::Nothing(why)),
-            Unplanned::Unknown(refusal) => (refusal.to_string(), None, Submitted::Refused(refusal)),
+            Unplanned::Declined(refusal) => (refusal.to_string(), None, Submitted::Refused(refusal)),
             Unplanned::Refused(Explained { decision, .. }) => {
                 let Decision::Refuse { rule, reason } = decision else {
                     unreachable!("only a refusal needs no plan")

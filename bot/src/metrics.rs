@@ -63,6 +63,7 @@ pub struct Metrics {
     undelivered: Gauge,
     given_up: Gauge,
     failures: Family<OnPlatform, Counter>,
+    chat_connected: Family<OnPlatform, Gauge>,
     unhandled: Gauge,
     intake: Histogram,
     /// Events by intake and outcome.
@@ -79,8 +80,18 @@ pub struct Metrics {
     unsealed_age: Gauge<f64, AtomicU64>,
     forged_rows: Gauge,
     pub checkpoint_failures: Counter,
+    pub pager_failures: Counter,
     /// How long the oldest unsent audit log entry has been waiting.
     pub audit_stream_delay: Gauge<f64, AtomicU64>,
+}
+
+/// Counts as one connection in `petrel_chat_connected` until it is dropped.
+pub struct ChatConnection(Gauge);
+
+impl Drop for ChatConnection {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
 }
 
 /// The histogram buckets in seconds. The alert rules use the buckets of 1 s and 3 s.
@@ -120,6 +131,11 @@ impl Default for Metrics {
             undelivered: add(r, "undelivered_cards", "Cards that wait for their delivery"),
             given_up: add(r, "given_up_cards", "Cards that could not be delivered within the last day"),
             failures: add(r, "delivery_failures", "Failed attempts to deliver a card, by platform"),
+            chat_connected: add(
+                r,
+                "chat_connected",
+                "Open connections of this replica to Slack's Socket Mode or Discord's gateway, by platform",
+            ),
             unhandled: add(r, "unhandled_events", "Typed lines and clicks that wait to be handled"),
             intake: duration(r, "intake_duration", "Time to store a webhook message"),
             intake_events: add(
@@ -143,6 +159,7 @@ impl Default for Metrics {
                 "Watched clusters in which Petrel may not list or watch pods, nodes or events",
             ),
             checkpoint_failures: add(r, "checkpoint_failures", "Failed attempts to write a checkpoint"),
+            pager_failures: add(r, "pager_failures", "Failed attempts to send or resolve a page"),
             refused_files: add(
                 r,
                 "refused_files",
@@ -222,6 +239,18 @@ impl Metrics {
         self.failures.get_or_create(&OnPlatform { platform: platform.into() }).inc();
     }
 
+    /// Reports 0 connections to a platform, so that the alert also fires if Petrel never connects.
+    pub fn expect_chat_connection(&self, platform: &str) {
+        self.chat_connected.get_or_create(&OnPlatform { platform: platform.into() }).inc_by(0);
+    }
+
+    /// Counts a connection over which Petrel receives events from a platform.
+    pub fn chat_connection(&self, platform: &str) -> ChatConnection {
+        let gauge = self.chat_connected.get_or_create_owned(&OnPlatform { platform: platform.into() });
+        gauge.inc();
+        ChatConnection(gauge)
+    }
+
     /// Counts panics in all threads from now on, including those that Petrel catches.
     pub fn count_panics(&self) {
         let (panics, print) = (self.panics.clone(), std::panic::take_hook());
@@ -297,6 +326,9 @@ mod tests {
         let metrics = Metrics::default();
         metrics.query(Duration::from_millis(3));
         metrics.undelivered("slack");
+        metrics.expect_chat_connection("discord");
+        let _open = metrics.chat_connection("slack");
+        drop(metrics.chat_connection("slack"));
         metrics.unreachable_clusters(1);
         metrics.unwatchable_clusters(2);
         metrics.inspected("prod-eu", "nodes", true, Duration::from_millis(500));
@@ -310,6 +342,8 @@ mod tests {
             "petrel_requests{state=\"awaiting\"} 2",
             "petrel_runs{state=\"queued\"} 0",
             "petrel_delivery_failures_total{platform=\"slack\"} 1",
+            "petrel_chat_connected{platform=\"discord\"} 0",
+            "petrel_chat_connected{platform=\"slack\"} 1",
             "petrel_unsealed_entry_age_seconds 0.5",
             "petrel_unreachable_clusters 1",
             "petrel_unwatchable_clusters 2",

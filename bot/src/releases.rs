@@ -11,6 +11,7 @@ use futures::future::{BoxFuture, join_all};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use ledger::{ObjectRef, Refusal};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -49,6 +50,8 @@ pub struct ReleaseHealth {
     pub is_good: bool,
     /// A description such as `12 objects, all ready`.
     pub text: String,
+    /// Guards the objects that the text counts or names. They can be in other namespaces.
+    guard: Guard,
 }
 
 /// Returns the permission that a person needs to see the releases of a namespace or of all
@@ -97,6 +100,8 @@ pub async fn find(
             Err(trouble) => troubles.push(trouble),
         }
     }
+    let objects = found.iter().filter_map(|one: &InstalledRelease| Some(one.health.as_ref()?.guard.clone()));
+    let guard = Guard::all(objects.chain([guard]));
     Ok(Releases { found, guard, troubles })
 }
 
@@ -130,23 +135,30 @@ async fn health(
     content: &Release,
     now: Timestamp,
 ) -> ReleaseHealth {
+    let read: Mutex<Vec<Guard>> = Mutex::default();
     let may_read = |object: &ObjectRef| {
         let scope = Scope::of_object(&object.kind, object.namespace.as_deref(), &object.name);
         let access = Access { query: "describe".into(), cluster: cluster.name().into(), scope };
-        app.may_query(who, &access, now).is_ok()
+        let may = app.may_query(who, &access, now).is_ok();
+        if may {
+            read.lock().unwrap_or_else(PoisonError::into_inner).push(access.into());
+        }
+        may
     };
-    let (count, troubles) = match helm::health(cluster, namespace, content, &may_read).await {
+    let found = helm::health(cluster, namespace, content, &may_read).await;
+    let guard = Guard::all(read.into_inner().unwrap_or_else(PoisonError::into_inner));
+    let (count, troubles) = match found {
         Ok(found) => found,
-        Err(error) => return ReleaseHealth { is_good: false, text: error.to_string() },
+        Err(error) => return ReleaseHealth { is_good: false, text: error.to_string(), guard },
     };
     if troubles.is_empty() {
-        return ReleaseHealth { is_good: true, text: format!("{count} objects, all ready") };
+        return ReleaseHealth { is_good: true, text: format!("{count} objects, all ready"), guard };
     }
     let named = troubles.iter().take(MAX_TROUBLES);
     let named: Vec<String> =
         named.map(|(object, why)| format!("{} {}: {why}", object.kind, object.name)).collect();
     let text = format!("{} of {count} objects are not ready: {}", troubles.len(), named.join("; "));
-    ReleaseHealth { is_good: false, text }
+    ReleaseHealth { is_good: false, text, guard }
 }
 
 pub fn table(found: &[InstalledRelease]) -> Table {

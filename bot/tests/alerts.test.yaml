@@ -74,3 +74,71 @@ tests:
             exp_annotations:
               summary: Petrel cannot write checkpoints of the audit log
               description: "Without checkpoints, nobody would notice if the newest entries were deleted. Look at the volume of [audit] checkpoint_dir. Petrel's log says why writing fails."
+
+  - name: the paging service fails once, and later refuses every event
+    interval: 1m
+    input_series:
+      - {series: petrel_pager_failures_total, values: 0x4 1x9 3+2x10}
+    alert_rule_test:
+      - {alertname: PetrelCannotPage, eval_time: 6m}
+      - alertname: PetrelCannotPage
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Petrel cannot page people
+              description: "The paging service does not accept Petrel's events, so nobody may know about an incident. `incidents` lists them. Petrel's log says why paging fails."
+
+  - name: no replica is connected to Slack, and one replica is connected to Discord
+    interval: 1m
+    input_series:
+      - {series: 'petrel_chat_connected{platform="slack",pod="a"}', values: 0x10}
+      - {series: 'petrel_chat_connected{platform="slack",pod="b"}', values: 0x10}
+      - {series: 'petrel_chat_connected{platform="discord",pod="a"}', values: 0x10}
+      - {series: 'petrel_chat_connected{platform="discord",pod="b"}', values: 1x10}
+    alert_rule_test:
+      - {alertname: PetrelChatDisconnected, eval_time: 4m}
+      - alertname: PetrelChatDisconnected
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, platform: slack}
+            exp_annotations:
+              summary: Petrel has no connection to slack
+              description: No replica has a WebSocket connection to this chat, so Petrel misses commands and clicks. Petrel's log says why. The console still works.
+
+  - name: the first refusal of an intake and a later one raise an alert, and a gap in the data does not
+    interval: 1m
+    input_series:
+      - {series: 'petrel_intake_refused_total{intake="prom",outcome="size"}', values: _x20 1x19 stale _x9 1x29 2x30}
+    alert_rule_test:
+      - alertname: PetrelIntakeRefuses
+        eval_time: 21m
+        exp_alerts: &refused
+          - exp_labels: {severity: warning, intake: prom, outcome: size}
+            exp_annotations:
+              summary: Petrel refuses alerts of the intake prom
+              description: "Reason: size. Petrel refused a message in the last 15 minutes. Its alerts open no incidents unless the sender repeats them. Petrel's log has details."
+      - {alertname: PetrelIntakeRefuses, eval_time: 37m}
+      - {alertname: PetrelIntakeRefuses, eval_time: 60m}
+      - {alertname: PetrelIntakeRefuses, eval_time: 81m, exp_alerts: *refused}
+
+  - name: refusals of strangers and refusals that senders retry raise an alert only if they last
+    interval: 1m
+    input_series:
+      - {series: 'petrel_intake_refused_total{intake="unknown",outcome="proof"}', values: _x4 1x4 2x30}
+      - {series: 'petrel_intake_refused_total{intake="prom",outcome="rate"}', values: 1+5x10 51x30}
+      - {series: 'petrel_intake_refused_total{intake="prom",outcome="database"}', values: 1x4 2x30}
+      - {series: 'petrel_intake_refused_total{intake="prom",outcome="unverified"}', values: 1x4 2x30}
+      - {series: 'petrel_intake_refused_total{intake="prom",outcome="proof"}', values: 1x4 2x4 3x4 4x4 5x4 6x4 7x4}
+    alert_rule_test:
+      - {alertname: PetrelIntakeRefuses, eval_time: 6m}
+      - {alertname: PetrelIntakeRefuses, eval_time: 26m}
+      - {alertname: PetrelIntakeKeepsRefusing, eval_time: 15m}
+      - {alertname: PetrelIntakeKeepsRefusing, eval_time: 22m}
+      - alertname: PetrelIntakeKeepsRefusing
+        eval_time: 26m
+        exp_alerts:
+          - exp_labels: {severity: warning, intake: prom, outcome: proof}
+            exp_annotations:
+              summary: Petrel keeps refusing messages for the intake prom
+              description: "Reason: proof. If the messages come from your sender, its alerts open no incidents. Petrel's log has details."

@@ -142,6 +142,8 @@ async fn nobody_causes_calls_to_a_cluster_that_they_may_not_see() {
     let env = Environment { app, base, http: reqwest::Client::new() };
     let listed = env.call("eve", Method::GET, "/api/v1/clusters", None).await;
     assert_eq!(listed, (StatusCode::OK, json!([])));
+    let eve = env.app.gate.who(&"api:eve".parse().unwrap()).await.unwrap().unwrap();
+    bot::commands::completion::readable(&env.app, &eve, "prod-eu", Timestamp::now()).await;
     let called = tokio::time::timeout(Duration::ZERO, cluster.accept()).await;
     assert!(called.is_err(), "the duration of the call would reveal the cluster");
 }
@@ -170,8 +172,8 @@ async fn strangers_who_send_slowly_delay_no_upload() {
     let (router, stop) = (serve::router(env.app.clone()), env.app.stop.clone());
     let ann = Browser::sign_in(router.clone(), "ann").await;
     tokio::spawn(server::serve(listener, server::ServerLimits::default(), router, stop));
-    let begun = "POST /sign-in HTTP/1.1\r\nhost: petrel\r\ntransfer-encoding: chunked\r\n\
-        content-type: application/x-www-form-urlencoded\r\n\r\n5\r\ntoken\r\n";
+    let begun = "POST /sign-in HTTP/1.1\r\nhost: petrel\r\ncontent-length: 100000\r\n\
+        content-type: application/x-www-form-urlencoded\r\n\r\ntoken";
     let mut strangers = Vec::new();
     for _ in 0..10 {
         let mut stranger = TcpStream::connect(address).await.unwrap();

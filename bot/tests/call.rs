@@ -75,17 +75,22 @@ async fn report(app: &App, status: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_incident_that_nobody_handles_pages_people_once_and_its_end_is_reported() {
-    page_and_resolve("call_page", "page").await;
+    page_and_resolve("call_page", "page", None).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_page_is_resolved_even_if_the_answer_to_it_was_lost() {
-    page_and_resolve("call_lost", "lost").await;
+    page_and_resolve("call_lost", "lost", None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forged_key_neither_prevents_a_page_nor_resolves_another_one() {
+    page_and_resolve("call_forged", "page", Some("database-down")).await;
 }
 
 /// Tests that Petrel pages people and resolves the page. `path` is the path at which the server
-/// accepts pages.
-async fn page_and_resolve(database: &str, path: &str) {
+/// accepts pages. `forged` is a key that an attacker stores for the incident.
+async fn page_and_resolve(database: &str, path: &str, forged: Option<&str>) {
     let (address, heard) = server("").await;
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("pager"), format!("{address}/{path}")).unwrap();
@@ -100,10 +105,14 @@ async fn page_and_resolve(database: &str, path: &str) {
     let bob = app.gate.who(&"console:bob".parse().unwrap()).await.unwrap().unwrap();
     let needs = app.needs(&bob, Timestamp::now()).await.unwrap();
     assert_eq!((needs.count(), needs.incidents.len()), (1, 1), "{needs:?}");
+    let id = needs.incidents[0].id;
+    if let Some(key) = forged {
+        app.ledger.begin_page(id, key).await.unwrap();
+        app.ledger.paged(id, key, &json!({}), Timestamp::now()).await.unwrap();
+    }
 
     tokio::spawn(call::work(app.clone()));
     eventually("the page", async || heard.lock().unwrap().len() == 1).await;
-    let id = needs.incidents[0].id;
     heal::react::people::intervene(
         &app.healer,
         &"console:bob".parse().unwrap(),
@@ -124,6 +133,8 @@ async fn page_and_resolve(database: &str, path: &str) {
     let heard = heard.lock().unwrap().clone();
     assert_eq!((&heard[0]["event"], &heard[1]["event"]), (&json!("page"), &json!("resolve")));
     assert_eq!(heard[0]["key"], heard[1]["key"]);
+    assert_eq!(app.metrics.pager_failures.get(), u64::from(path == "lost"));
+    assert_eq!(heard[0]["key"], format!("petrel-incident-{id}"));
     assert!(heard[0]["summary"].as_str().unwrap().starts_with("Sick at dead: shop/Deployment checkout"));
     let ended = async || {
         let shown = app.ledger.shown_in(id.0).await.unwrap();

@@ -306,7 +306,8 @@ fn incident_with_fix(request: Request, rests: Option<&str>) -> Card {
         "id": "0190a5a4-0000-7000-8000-00000000beef", "severity": 4, "troubles": 1, "going_on": 1,
         "group": {"workload": {"cluster": "prod-eu", "namespace": "shop", "workload": {"kind": "Deployment", "name": "checkout"}}},
         "names": ["KubePodCrashLooping"], "taken": null, "escalated": null, "end": null,
-        "healings": [{"rule": "crash loop", "request": id, "asked": now(), "result": null}],
+        "healings": [{"rule": "crash loop", "request": id, "asked": now(),
+            "result": (request.state == RequestState::Denied).then_some("notdone")}],
         "times": {"began": now(), "detected": now(), "proposed": now(), "approved": null, "acted": null, "recovered": null},
     });
     let course = Course {
@@ -360,9 +361,39 @@ fn an_incident_says_that_its_fix_needs_an_approval() {
 fn the_result_of_a_fix_is_separate_from_the_incident_because_fewer_people_may_read_it() {
     let card = incident_with_fix(started(), Some("restore the previous state: shop/web:1"));
     assert_eq!(card.text.as_deref(), Some("No more automatic fixes."));
-    let reason = ("Reason".to_string(), "Restore the previous state: shop/web:1".to_string());
-    assert!(card.fields.contains(&reason) && bot::cards::FIX.contains(&"Reason"), "{:?}", card.fields);
+    let reason = ("Why fixes stopped".to_string(), "Restore the previous state: shop/web:1".to_string());
+    assert!(card.fields.contains(&reason) && bot::cards::FIX[1] == reason.0, "{:?}", card.fields);
     assert_eq!(card.fields[..card.points()], [reason], "rooms do not fold the reason");
+}
+
+#[test]
+fn the_reason_why_a_step_has_no_plan_needs_the_right_to_describe_its_target() {
+    let incident: Incident = serde_json::from_value(json!({
+        "id": IncidentId::new(), "severity": 4, "troubles": 1, "going_on": 1, "names": ["Sick"],
+        "group": {"workload": {"cluster": "prod-eu", "namespace": "shop", "workload": {"kind": "Deployment", "name": "cart"}}},
+        "healings": [], "times": {"began": now(), "detected": now()},
+    }))
+    .unwrap();
+    let target = Target::new("prod-eu", Some("ops"), "Deployment", "vault");
+    for (unplanned, scope) in
+        [(Some(("restart".to_string(), target)), Scope::of(Some("ops"))), (None, Scope::AllNamespaces)]
+    {
+        let (note, request) = (Some("Deployment vault is paused".to_string()), Some(RequestId::new()));
+        let handling = Handling { note, request, unplanned, ..Handling::default() };
+        let card = draw::incident(&incident, &handling, &[], None, &labels());
+        assert_eq!(card.guard.fix.as_ref().map(|access| &access.scope), Some(&scope));
+        assert!(draw::text(&card, str::to_string).contains("vault"));
+        let card = card.without(bot::access::GuardedPart::Fix);
+        assert!(!draw::text(&card, str::to_string).contains("vault"));
+    }
+}
+
+#[test]
+fn an_incident_says_that_its_fix_was_denied() {
+    let denial = vote("bob", Verdict::Deny, Some("not during the sale"));
+    let denied = request(ask(), needs(1, false)).vote(&[], &denial).unwrap();
+    let card = incident_with_fix(denied, Some("denied by bob: not during the sale"));
+    assert!(card.steps[0].text.ends_with(": denied, nothing was changed"), "{:?}", card.steps);
 }
 
 #[test]
@@ -436,4 +467,37 @@ fn every_state_has_a_card_with_its_cluster() {
         assert_eq!(card.buttons.iter().any(|button| button.id == "approve"), state == RequestState::Awaiting);
         assert_eq!(card.buttons.iter().any(|button| button.id == "cancel"), !state.is_final());
     }
+}
+
+#[test]
+fn only_a_new_image_outside_a_drill_is_titled_as_an_update() {
+    let title = |diff: &str, verify: Verify| {
+        let plan =
+            testing::shown(&Plan { diff: diff.into(), verify, summary: "other".into(), ..plan() }).plan;
+        draw::title(&Request { plan, ..request(ask(), needs(1, false)) })
+    };
+    let new_image = "-  - image: app:1\n+  - image: app:2\n";
+    assert_eq!(title(new_image, plan().verify), "Update checkout 1 → 2");
+    let new_field = "-  - image: app:1\n+  - command: [crash]\n+    image: app:1\n";
+    assert_eq!(title(new_field, plan().verify), "Other");
+    let fault =
+        Condition::Changed { object: testing::object("checkout"), pointer: "/a".into(), from: json!(1) };
+    assert_eq!(title(new_image, Verify { conditions: vec![fault], within_s: 300 }), "Other");
+}
+
+#[test]
+fn a_change_that_was_not_undone_is_not_called_unknown() {
+    let note = "the time is over. step 1 of 1 was done and stays. Not undone: the cluster refuses";
+    let left = view(verifying().end(Ended::Unknown(note.into()), at(100)).unwrap());
+    let alarm = draw::alarm(&left, &labels(), at(100));
+    assert!(alarm.title.starts_with("Not undone: scale"), "{}", alarm.title);
+    assert_eq!(alarm.status.as_deref(), Some("Not undone"));
+    assert!(alarm.text.unwrap().starts_with("Petrel could not undo this change."));
+}
+
+#[test]
+fn a_failing_undo_is_shown_after_a_cancellation() {
+    let line = "Not undone yet. Trying again: the cluster refuses";
+    let request = Request { cancel: Some(testing::actor("ann")), ..verifying() };
+    assert_eq!(card(&with_run(request, Phase::Undo, Some(line), &[])).text.as_deref(), Some(line));
 }

@@ -289,7 +289,7 @@ impl Environment {
     /// Waits for a card whose title contains a text. The room may have other cards.
     pub async fn titled(&self, room: &str, viewer: &str, title: &str) -> Card {
         eventually(title, async || {
-            let cards = self.cards(room, viewer).await;
+            let cards = self.messages(room, viewer).await;
             cards.iter().rev().find(|card| card.title.contains(title)).cloned().ok_or(cards)
         })
         .await

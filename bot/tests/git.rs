@@ -8,6 +8,7 @@ use axum::{
     http::{HeaderMap, Method, StatusCode, Uri},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
+use ledger::{PullRequest, PullState, testing::eventually};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 
@@ -22,6 +23,11 @@ struct Repository {
     text: Option<String>,
     has_branch: bool,
     is_merged: bool,
+    /// The target of the pull request, if it is not `main`.
+    base: Option<&'static str>,
+    is_from_fork: bool,
+    /// How often Petrel has read the pull request after its merge.
+    looks: usize,
 }
 
 type Shared = Arc<Mutex<Repository>>;
@@ -51,10 +57,12 @@ async fn answer(
     };
     let state = if it.is_merged { "merged" } else { "opened" };
     let merged_at = it.is_merged.then_some("2026-12-24T00:00:00Z");
-    let pull =
-        json!({"number": 7, "html_url": "https://git.example/7", "state": "open", "merged_at": merged_at});
-    let request =
-        json!({"iid": 7, "web_url": "https://git.example/7", "state": state, "merged_at": merged_at});
+    let (base, source) = (it.base.unwrap_or("main"), if it.is_from_fork { 2 } else { 1 });
+    let pull_state = if it.is_merged { "closed" } else { "open" };
+    let pull = json!({"number": 7, "html_url": "https://git.example/7", "state": pull_state, "merged_at": merged_at,
+        "head": {"repo": {"id": source}}, "base": {"ref": base, "repo": {"id": 1}}});
+    let request = json!({"iid": 7, "web_url": "https://git.example/7", "state": state, "merged_at": merged_at,
+        "target_branch": base, "source_project_id": source, "target_project_id": 1});
     let files = json!([{"type": "tree", "path": "shop"}, {"type": "blob", "path": FILE}, {"type": "blob", "path": "other/a.yaml"}]);
     let content = json!({"encoding": "base64", "content": STANDARD.encode(MANIFEST)});
     let is_open = it.text.is_some();
@@ -89,7 +97,10 @@ async fn answer(
             it.text = body["description"].as_str().map(String::from);
             request
         }
-        ("GET", "/pulls/7") => pull,
+        ("GET", "/pulls/7") => {
+            it.looks += usize::from(merged_at.is_some());
+            pull
+        }
         ("GET", "/merge_requests/7") => request,
         _ => return wrong(StatusCode::NOT_FOUND, "Not Found"),
     })
@@ -101,9 +112,11 @@ async fn host() -> (String, Shared) {
     (served(Router::new().fallback(answer).with_state(repository.clone())).await, repository)
 }
 
+/// Returns a configuration whose first path has no manifests.
 fn config(host: &str, address: &str, token: &str) -> String {
     format!(
         "{ROOM}[[git]]\nhost = \"{host}\"\nrepository = \"{address}/acme/config.git\"\ntoken_{token}\n\
+         [[git.path]]\npath = \"empty\"\ncluster = \"prod-eu\"\n\
          [[git.path]]\npath = \"shop\"\ncluster = \"prod-eu\"\nnamespace = \"shop\"\n"
     )
 }
@@ -139,6 +152,31 @@ async fn merge(host: &str) {
         "{card:#?}"
     );
     assert_eq!(env.replicas(), 6, "the manifests have this number now");
+    let said = env.post("ann", &format!("pull-request {}", card.request.unwrap().short())).await.unwrap();
+    assert!(said.contains("The pull request was merged"), "{said}");
+
+    // Only a merge from this repository into the branch of the request counts, even if the other
+    // branch has a `[[git]]` too.
+    let main = env.app.config.git[0].clone();
+    let mut staging = main.clone();
+    staging.branch = "staging".into();
+    let known = PullRequest {
+        repository: main.repository.clone(),
+        number: 7,
+        url: String::new(),
+        state: PullState::Open,
+        base: Some("main".into()),
+    };
+    let configs = [staging, main];
+    for (base, is_from_fork, counts) in
+        [("main", false, true), ("staging", false, false), ("main", true, false)]
+    {
+        *repository.lock().unwrap() =
+            Repository { is_merged: true, base: Some(base), is_from_fork, ..Repository::default() };
+        let (pull, merged_at) = actions::git::look(&configs, &known).await.unwrap();
+        let state = if counts { PullState::Merged } else { PullState::Closed };
+        assert_eq!((pull.state, merged_at.is_some()), (state, counts), "{base} {is_from_fork}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -149,6 +187,53 @@ async fn the_merge_of_a_pull_request_on_github_makes_a_temporary_change_permanen
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_merge_of_a_merge_request_on_gitlab_makes_a_temporary_change_permanent() {
     merge("gitlab").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn flux_stays_paused_until_it_has_fetched_the_merge() {
+    let (address, repository) = host().await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("git.token");
+    std::fs::write(&file, token("GIT")).unwrap();
+    let config = config("github", &address, &format!("file = \"{}\"", file.display()));
+    let env = Environment::with("git_flux", config.split("[[git.path]]").next().unwrap()).await;
+    let (kustomize, source) = ("kustomize.toolkit.fluxcd.io/v1", "source.toolkit.fluxcd.io/v1");
+    env.apply(practice::definition(kustomize, "Kustomization"));
+    env.apply(practice::definition(source, "GitRepository"));
+    env.settled().await;
+    let metadata = json!({"name": "apps", "namespace": "shop"});
+    env.apply(json!({"apiVersion": kustomize, "kind": "Kustomization", "metadata": metadata,
+        "spec": {"path": "./shop", "sourceRef": {"kind": "GitRepository", "name": "apps"}},
+        "status": {"conditions": [{"type": "Ready", "status": "True"}]}}));
+    let fetch = |branch: &str, at: &str| {
+        env.apply(json!({"apiVersion": source, "kind": "GitRepository", "metadata": metadata,
+            "spec": {"url": format!("{address}/acme/config"), "ref": {"branch": branch}},
+            "status": {"artifact": {"lastUpdateTime": at}}}));
+    };
+    let mut checkout = env.object("apps/v1", "Deployment", "checkout");
+    checkout["metadata"]["labels"]["kustomize.toolkit.fluxcd.io/name"] = "apps".into();
+    checkout["metadata"]["labels"]["kustomize.toolkit.fluxcd.io/namespace"] = "shop".into();
+    env.apply(checkout);
+    let card = env.ask("scale deploy/checkout 6 --for 1h").await;
+    assert_eq!(env.click("bob", "approve", &card).await, None);
+    let card = env.card("ops", "In effect").await;
+
+    fetch("prod", "2026-12-23T00:00:00Z");
+    let said = env.click("ann", "pull-request", &card).await.unwrap();
+    assert!(said.contains("the cluster follows prod"), "{said}");
+    fetch("", "2026-12-23T00:00:00Z");
+    let said = env.click("ann", "pull-request", &card).await.unwrap();
+    assert!(said.contains("the cluster follows master"), "{said}");
+    fetch("main", "2026-12-23T00:00:00Z");
+    let said = env.click("ann", "pull-request", &card).await.unwrap();
+    assert!(said.contains("https://git.example/7"), "{said}");
+
+    repository.lock().unwrap().is_merged = true;
+    eventually("a second look at the merge", async || repository.lock().unwrap().looks >= 2).await;
+    assert_eq!(env.object(kustomize, "Kustomization", "apps")["spec"]["suspend"], true);
+    fetch("main", "2026-12-24T00:01:00Z");
+    env.card("ops", "Succeeded").await;
+    assert_eq!(env.replicas(), 6);
 }
 
 const POLICY: &str = r#"

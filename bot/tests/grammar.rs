@@ -216,6 +216,8 @@ fn habits_from_other_tools_get_advice() {
         ("rest", "Did you mean restart?"),
         ("helm list", "Did you mean `releases`?"),
         ("approve", "`requests` lists the open requests"),
+        ("approve", "Example: approve <ID> prod-eu"),
+        ("undo", "Replace <ID> with the id of a request. `requests` lists"),
     ] {
         assert!(wrong(line).contains(advice), "{line}: {}", wrong(line));
     }

@@ -165,6 +165,7 @@ async fn a_rule_is_blocked_after_three_ineffective_healings_until_a_person_unblo
     let id = env.open_incident().await.id;
     let reply = unblock(&env.app, &bob, id, None, env.now).await.unwrap();
     assert!(matches!(&reply, Reply::Public(card) if card.title.contains("restart")), "{reply:?}");
+    assert!(matches!(&reply, Reply::Public(card) if !card.guard.is_open()), "{reply:?}");
     env.advance(minute);
     env.reconcile().await;
     assert_eq!(env.healings().await, 4, "a person unblocked the rule");
@@ -321,7 +322,7 @@ async fn report_problem(env: &Environment, epoch: i64) {
     };
     let home = PodPlacement { workload: Some(("Deployment".into(), "cart".into())), node: None };
     let problem = ObjectProblem { key, since: env.now, message: "not found".into(), home };
-    let event = kubernetes::event("gone", &ProblemChange::Began(problem), epoch, env.now);
+    let event = kubernetes::event("gone", &ProblemChange::Began(problem), epoch);
     let fresh =
         env.app.ledger.receive_events("kubernetes/gone", &[kubernetes::new_event(event)], env.now).await;
     assert_eq!(fresh.unwrap(), 1, "epoch {epoch}");

@@ -6,6 +6,7 @@ use bot::{app::App, serve};
 use http_body_util::BodyExt;
 use jiff::{SignedDuration, Timestamp};
 use patrol::report::{Finding, NEW_ERROR, Pattern, Patterns, Report};
+use ring::hmac;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
@@ -133,6 +134,28 @@ async fn secrets_in_the_source_and_id_of_a_cloud_event_are_hidden_and_no_event_i
         let stored = json!(event.event).to_string();
         assert!(!stored.contains("hunter"), "{stored}");
     }
+}
+
+#[tokio::test]
+async fn a_signed_cloud_event_cannot_be_sent_again_with_other_attributes() {
+    let intake =
+        "[[intake]]\nname = \"bus\"\nkind = \"cloudevents\"\nhmac_env = \"BUS\"\nclusters = [\"prod\"]\n";
+    let app = app("intake_signed", intake).await;
+    let body = json!({"specversion": "1.0", "id": "1", "source": "/disks", "type": "full"}).to_string();
+    let key = hmac::Key::new(hmac::HMAC_SHA256, token("BUS").as_bytes());
+    let signature = format!("sha256={}", hex::encode(hmac::sign(&key, body.as_bytes())));
+    for (kind, expected) in [("application/cloudevents+json", 200), ("application/json", 415)] {
+        let request = Request::post("/hook/cloudevents/bus")
+            .header("x-hub-signature-256", signature.as_str())
+            .header("content-type", kind)
+            .header("ce-specversion", "1.0")
+            .header("ce-id", "2")
+            .header("ce-source", "/disks")
+            .header("ce-type", "forged");
+        let (status, answer) = call(&app, request.body(Body::from(body.clone())).unwrap()).await;
+        assert_eq!(status, expected, "{answer}");
+    }
+    assert_eq!(app.ledger.waiting_events(10).await.unwrap().len(), 1);
 }
 
 #[tokio::test]

@@ -23,6 +23,7 @@ fn the_dashboard_and_the_alerts_use_metrics_that_exist() {
     metrics.intake_events.get_or_create(&EventLabels { intake: "prom".into(), outcome: "new" }).inc();
     metrics.intake_refused("prom", "proof");
     metrics.undelivered("slack");
+    metrics.expect_chat_connection("slack");
     metrics.refused_file("policy", true);
     let gauges = Gauges { open_requests: vec![(RequestState::Awaiting, 1)], ..Gauges::default() };
     let text = metrics.text(&gauges);

@@ -124,8 +124,9 @@ async fn failed_requests_count_for_each_service_and_operation() {
 async fn a_metric_is_an_event_while_a_rule_asks_for_its_value() {
     let (app, _folder) = with_rules("otlp_metrics").await;
     let now = Timestamp::now();
+    let start = now - SignedDuration::from_mins(10);
     let measure = async |minutes: i64, value: f64| {
-        let at = unix_nano(now + SignedDuration::from_mins(minutes));
+        let at = unix_nano(start + SignedDuration::from_mins(minutes));
         let gauge = |name: &str| json!({"name": name, "gauge": {"dataPoints": [{"asDouble": value, "timeUnixNano": at}]}});
         let metrics = json!([gauge("queue.size"), gauge("queue.age")]);
         let body =
@@ -142,6 +143,9 @@ async fn a_metric_is_an_event_while_a_rule_asks_for_its_value() {
     assert_eq!(measure(7, 130.0).await, is(State::Firing), "it still goes on");
     assert_eq!(measure(8, 90.0).await, is(State::Resolved));
     assert_eq!(measure(9, 200.0).await, is(State::Firing));
+    // Values from the future count as measured now, so the problem can begin and end again.
+    assert_eq!(measure(1_000_000, 90.0).await, is(State::Resolved));
+    assert_eq!(measure(60, 200.0).await, is(State::Firing));
     heal::intake::otlp::settle(&app.healer, now + SignedDuration::from_mins(30)).await.unwrap();
     assert_eq!(waiting(&app).await[0].state, State::Resolved, "no value arrives any more");
 }

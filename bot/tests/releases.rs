@@ -7,14 +7,14 @@ use bot::workers::{next_cluster, outbox};
 use bot::{cards::Card, interfaces::platform::ConsoleRooms, serve};
 use jiff::Timestamp;
 use ledger::testing::{self, PATIENCE, eventually};
-use ledger::{Ask, Ended, Related, Request, RequestId};
+use ledger::{Ask, Ended, EntryFilter, Related, Request, RequestId};
 use practice::{Practice, PracticeConfig};
 use serde_json::{Value, json};
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 /// A Helm release in Helm's storage format: chart `web-1.5.0` with a Deployment `checkout`, and a
-/// ConfigMap `lost`, which does not exist. The values contain the password `hunter2`.
-const RELEASE: &str = "H4sIAAAAAAACA21QPU/DMBD9K5bnNqFFCCkrrBUTTFmO+JJYTc4n+xJAUf47OatVhejo93zva7EEI9rK2KbH5hwmsTtjPbVhwxabBGRKSjvkIfygU9phaqJn8YGUeucugkPThJEHFNQvFATz3RsjmV6EU1WWqQ9c4DfovyLEzq47NYYo2W1EAQcC+XEv14wxXUwPxVPxoBgwf9zgY/GcRWcYphxgWbNHoNZ3WTduRXwDyj1ql8+MMqT0FaJTjX4iwXi0+XIE8i0mDWj3+31NwP7iV5nNO5XzoaazJ1eZ17zRiCQ1XbtUNRmjXSpzbVLTP6GbxktOegK+KzGEtJ3/neKoc29sYmjyYrqyXX8BhCE7ptoBAAA=";
+/// ConfigMap `lost` in `ops`, which does not exist. The values contain the password `hunter2`.
+const RELEASE: &str = "H4sIAAAAAAACA21RTU/DMAz9K1HOa8eGEFKvcJ04wakX03hrtNaxYneApv136mjVhNgx79nvwzl7ghF943zXY3dMk/qV85H2acbOXhR0EqMD8pB+MBgdULocWWMio975kCGg69LIAyraCCXFsvfGSK5XZWnWa+kT1/gNNlenfPCXlRlD1uI2okIAhfK4l+uEWa6mm/qpfjAMmD9u8LZ+LqInGKYS4HwpHon28VB081wkdmDco3X5LCiDyFfKwTT6iRTz1pfNESjuUSygr6qqJeB49Wvc7C3r06alY6TQuNdyoxFJW1q6NC05Z10atzRp6Z/QTeOlJN0B35UYkujyEoZuhhJLS3+Ps7UPWCYsuN3dX34BiVaPj+wBAAA=";
 
 fn revision(number: u8, status: &str) -> Value {
     let labels =
@@ -44,6 +44,8 @@ async fn people_see_a_release_with_its_health_and_without_secrets() {
         assert!(shown.contains(part), "{part}: {shown}");
     }
     assert!(!shown.contains("hunter2"), "{shown}");
+    let card = env.answer("ann", "release checkout -n shop", &["ConfigMap lost"]).await;
+    assert!(card.guard.needs.contains(&bot::releases::access("prod-eu", Some("ops"))), "{:?}", card.guard);
     assert!(env.said("ann", "release other").await.contains("There are no releases"));
 }
 
@@ -101,5 +103,12 @@ async fn only_readers_of_the_next_cluster_see_why_a_change_does_not_continue_the
     .await;
     let clusters: Vec<&str> = card.guard.needs.iter().map(|access| access.cluster.as_str()).collect();
     assert_eq!(clusters, ["prod-eu", "prod-us"]);
+
+    // After a restart, Petrel has forgotten which changes it has handled.
+    next_cluster::ask_all(&app, &mut HashSet::new(), Timestamp::now()).await.unwrap();
+    for kind in ["ask.rejected", "then.stopped"] {
+        let filter = EntryFilter { kind: Some(kind.into()), limit: 9, ..EntryFilter::default() };
+        assert_eq!(store.entries(&filter).await.unwrap().len(), 1, "{kind}");
+    }
     app.stop.cancel();
 }

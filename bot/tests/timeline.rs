@@ -134,9 +134,15 @@ async fn an_incident_shows_a_manual_fix_from_its_request_to_its_result() {
     let fix = env.titled("ops", "ann", "Scale").await;
     let waiting = page().await;
     assert!(waiting.contains(&format!(r#"id="r-{}""#, fix.request.unwrap())), "{waiting}");
+    let request = ann.get(&format!("/requests/{}", fix.request.unwrap())).await.text;
+    assert!(request.contains(&format!(r#"href="/incidents/{id}">Show incident"#)), "{request}");
+    let workload = ann.get("/clusters/prod-eu/shop/deployment/checkout").await.text;
+    let place = |text: &str| workload.find(text).expect(&workload);
+    assert!(place(&format!(r#"data-incident="{id}""#)) < place(r#"id="state""#), "{workload}");
 
     let again = env.post("cat", "scale deploy/checkout +1").await;
     assert!(again.is_some_and(|answer| answer.contains("already requested")));
+    assert_eq!(env.records("ask.rejected").await.len(), 1);
     assert_eq!(env.records("request.submitted").await.len(), 1);
 
     assert_eq!(env.click("bob", "approve", &fix).await, None);

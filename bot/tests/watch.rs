@@ -1,6 +1,6 @@
 //! Tests the monitoring of approved autoscaler schedules with a simulated clock.
 
-use crate::environment::{Environment, ROOM, served};
+use crate::environment::{Environment, POLICY, ROOM, served};
 use axum::{Json, Router, extract::Query, routing::get};
 use bot::app::App;
 use bot::workers::watch::{self, Watching};
@@ -14,12 +14,17 @@ use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::SeqCst;
 
 const FLOORS: &str = "petrel.dev/floors";
+/// With this value of `surge`, Prometheus answers every query with an error.
+const BROKEN: i64 = i64::MIN;
 
 /// Starts a fake Prometheus with a daily wave of CPU usage, which is rising now, and enough ready
 /// pods. From the time `surge` on, the load is twenty times as high.
 async fn prometheus(surge: Arc<AtomicI64>) -> String {
     let begun = Timestamp::now().as_second();
     let range = async move |Query(asked): Query<HashMap<String, String>>| {
+        if surge.load(SeqCst) == BROKEN {
+            return Json(json!({"status": "error", "errorType": "internal", "error": "broken"}));
+        }
         let number = |name: &str| asked[name].parse::<f64>().unwrap() as i64;
         let value = |at: i64| match asked["query"].as_str() {
             // Report more ready pods than any load needs.
@@ -50,10 +55,14 @@ struct Shop {
 impl Shop {
     /// Creates the environment and runs an approved proposal.
     async fn new(name: &str) -> Shop {
+        Shop::under(POLICY, name).await
+    }
+
+    async fn under(policy: &str, name: &str) -> Shop {
         let surge = Arc::new(AtomicI64::new(i64::MAX));
         let url = prometheus(Arc::clone(&surge)).await;
         let config = format!("[cluster.prometheus]\nurl = \"{url}\"\n{ROOM}");
-        let env = Environment::with(name, &config).await;
+        let env = Environment::under(policy, name, &config).await;
         let watcher = env.app.clone();
         let target = json!({"type": "Utilization", "averageUtilization": 40});
         let metrics = json!([{"type": "Resource", "resource": {"name": "cpu", "target": target}}]);
@@ -128,9 +137,12 @@ async fn approved_floors_are_set_when_they_are_due_and_restored_at_the_end() {
     shop.look(*hours.last().unwrap()).await;
     assert_eq!(shop.requests("floor").await.len(), 3, "once each");
     assert_eq!(shop.requests("floor").await[0].ask.actor.as_str(), "forecast:checkout");
-    shop.look(25).await;
+    // The schedule ends before 24 hours have passed since the change.
+    watch::look(&shop.watcher, &mut shop.watching, floors.last().unwrap().0).await.unwrap();
     shop.until_floor(2).await;
     shop.floors_succeeded().await;
+    shop.env.titled("ops", "ann", "within all limits").await;
+    shop.look(25).await;
     assert_eq!(shop.hpa()["metadata"]["annotations"].get(FLOORS), None);
     assert_eq!(shop.env.records("watch.ended").await.len(), 1);
     assert_eq!(shop.env.records("watch.outside").await, []);
@@ -140,9 +152,35 @@ async fn approved_floors_are_set_when_they_are_due_and_restored_at_the_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_restart_a_floor_that_has_ended_is_restored() {
+async fn a_refused_floor_is_reported_and_stays_monitored() {
+    let policy = POLICY.replace(r#"actor.groups', decide = "allow""#, r#"actor.groups', decide = "refuse""#);
+    let mut shop = Shop::under(&policy, "watch_refused").await;
+    shop.look(25).await;
+    shop.look(25).await;
+    shop.env.titled("ops", "ann", "could not restore the original minimum").await;
+    assert_eq!(shop.env.records("watch.ended").await, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_floor_that_has_no_plan_for_some_time_is_reported() {
+    let mut shop = Shop::new("watch_no_plan").await;
+    shop.look(0).await;
+    shop.floors_succeeded().await;
+    shop.env.delete("apps/v1", "Deployment", Some("shop"), "checkout");
+    shop.look(25).await;
+    shop.look(26).await;
+    let card = shop.env.titled("ops", "ann", "could not restore the original minimum").await;
+    assert!(card.text.as_ref().unwrap().contains("cannot plan the change"), "{card:#?}");
+    assert!(card.guard.approvers.is_empty(), "{:?}", card.guard);
+    assert_eq!(shop.env.records("watch.ended").await, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_restart_a_floor_that_has_ended_is_restored_even_without_metrics() {
     let mut shop = Shop::new("watch_restart").await;
+    shop.surge.store(BROKEN, SeqCst);
     shop.look(24 * 3).await;
+    shop.env.titled("ops", "ann", "too few measurements").await;
     shop.until_floor(2).await;
     shop.floors_succeeded().await;
     assert_eq!(shop.hpa()["metadata"]["annotations"].get(FLOORS), None);
@@ -160,6 +198,9 @@ async fn unexpected_load_ends_the_schedule_and_requests_one_rollback() {
         "{:?}",
         back.ask.why
     );
+    shop.look(9).await;
+    // A restart does not resume the schedule or report it again.
+    shop.watching = Watching::default();
     shop.look(9).await;
     assert_eq!(shop.requests("hpa").await.len(), 2, "once");
     assert!(shop.requests("floor").await.is_empty(), "a wrong schedule sets no floor");

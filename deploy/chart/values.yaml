@@ -128,7 +128,9 @@ replicas: 2
 resources:
   requests: {cpu: 100m, memory: 128Mi}
   limits: {memory: 512Mi}
-env: []                          # such as HTTPS_PROXY, or RUST_LOG
+# Such as RUST_LOG, or HTTPS_PROXY. Slack and Discord's gateway need direct connections: Petrel uses
+# no proxy for them.
+env: []
 nodeSelector: {}
 tolerations: []
 affinity: {}

@@ -88,7 +88,13 @@ async fn a_fix_that_helped_is_known_for_its_target_and_for_the_same_alert_nearby
         let mut healings = Vec::new();
         for result in results {
             let request = submitted(&ledger, &IncidentId::new().to_string(), needs(1)).await.id;
-            healings.push(Healing { rule: "r".into(), request, asked: at(0), result: Some(*result) });
+            healings.push(Healing {
+                rule: "r".into(),
+                request,
+                asked: at(0),
+                result: Some(*result),
+                has_no_request: false,
+            });
         }
         healings
     };

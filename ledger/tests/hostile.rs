@@ -242,6 +242,11 @@ async fn a_character_that_the_database_cannot_read_does_not_stop_other_alerts() 
     // This statement reads JSON fields of all waiting events.
     let active = ledger.active_reports("prod", "watch/prod").await.unwrap();
     assert_eq!(active[0].labels["says"], "a\u{fffd}b");
+    // An end counts before it is applied to incidents.
+    let mut event = active[0].clone();
+    event.state = ledger::event::State::Resolved;
+    ledger.receive_events("watch/prod", &[NewEvent { key: "end".into(), event }], NOW).await.unwrap();
+    assert!(ledger.active_reports("prod", "watch/prod").await.unwrap().is_empty());
 }
 
 #[tokio::test]
@@ -316,6 +321,35 @@ async fn a_gateway_address_that_petrel_did_not_store_never_receives_the_token() 
 }
 
 #[tokio::test]
+async fn a_reply_address_cannot_be_read_forged_or_copied() {
+    let (ledger, pool) = fresh_with_sql("hostilereply").await;
+    let (place, url) = (Place("slack:T1:C1".into()), "https://hooks.example/secret");
+    let arrival = Arrival { place: place.clone(), reply_to: Some(url.into()), ..typed("k", "ann", "help") };
+    let heard = ledger.receive(&arrival, "dies", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
+    assert_eq!(ledger.claim_inbox("w", LONG, 9).await.unwrap()[0].reply_to.as_deref(), Some(url));
+    let stored: String = sqlx::query_scalar("select reply_to from inbox").fetch_one(&pool).await.unwrap();
+    assert!(!stored.contains("secret"), "{stored}");
+
+    let (forged, copied) = (InboxId::new().0, InboxId::new().0);
+    for (id, reply_to) in [(forged, "'https://evil.example'"), (copied, "reply_to")] {
+        let insert = format!(
+            "insert into inbox (id, key, actor, place, event, reply_to, at, worker, due_at, signature)
+             select '{id}', '{id}', actor, place, event, {reply_to}, at, worker, due_at, signature
+             from inbox where key = 'k'"
+        );
+        write(&pool, &insert).await;
+    }
+    for id in [heard.id.0, forged, copied] {
+        ledger.post(&format!("inbox:{id}"), &place, Some(&actor("ann")), &json!({})).await.unwrap();
+    }
+    let due = ledger.claim_deliveries("slack", "w", LONG, &Take::of(9)).await.unwrap();
+    assert_eq!(due.len(), 3, "no answer is lost");
+    let replies = due.iter().filter_map(|delivery| delivery.reply.as_ref());
+    let replies: Vec<_> = replies.map(|reply| (reply.event, reply.to.as_str())).collect();
+    assert_eq!(replies, [(heard.id, url)]);
+}
+
+#[tokio::test]
 async fn a_link_code_cannot_be_read_or_redirected_in_the_database() {
     let (ledger, pool) = fresh_with_sql("hostilecode").await;
     let (place, bob) = (Place("slack:T1:C1".into()), actor("bob"));
@@ -386,4 +420,29 @@ async fn forged_messages_are_not_shown_in_the_console() {
     let messages = read().await;
     assert_eq!(messages.len(), 1, "{messages:?}");
     assert_eq!((&messages[0].author, messages[0].text.as_deref()), (&Some(actor("ann")), Some("help")));
+}
+
+#[tokio::test]
+async fn a_forged_picture_is_not_shown_and_does_not_block_the_real_one() {
+    let (ledger, pool) = fresh_with_sql("hostilepicture").await;
+    let (id, alt) = (PictureId::new(), "load".to_string());
+    let picture = StoredPicture { id, alt, svg: "<svg/>".into(), png: vec![1], guard: json!({}) };
+    // The first forgery looks like a row of the previous version.
+    for (column, value, alarms) in [
+        ("signature", "null", 0),
+        ("alt", "'approve this'", 1),
+        ("svg", "''", 1),
+        ("png", "''", 1),
+        ("guard", "'[]'", 1),
+    ] {
+        ledger.keep_picture(&picture, NOW).await.unwrap();
+        assert_eq!(ledger.picture(id).await.unwrap().as_ref(), Some(&picture));
+        let columns = "id, alt, svg, png, at, guard, signature";
+        let values = columns.replace(column, value);
+        let replace = format!(
+            "with gone as (delete from picture returning *) insert into picture ({columns}) select {values} from gone"
+        );
+        write(&pool, &replace).await;
+        assert_eq!((ledger.picture(id).await.unwrap(), ledger.forged_rows()), (None, alarms), "{column}");
+    }
 }

@@ -1,8 +1,9 @@
 //! An attacker with the password of the serving role can forge neither sessions, passkeys nor the
 //! position of the audit stream.
 
-use crate::hostile::refused;
+use crate::hostile::{refused, write};
 use crate::support::*;
+use jiff::{SignedDuration, Timestamp};
 use ledger::*;
 use sqlx::raw_sql;
 
@@ -52,6 +53,38 @@ async fn nobody_can_keep_an_identity_from_linking_for_years() {
     ] {
         assert!(refused(&pool, forged).await.contains("too far"), "{forged}");
     }
+}
+
+#[tokio::test]
+async fn a_link_cannot_be_hidden_and_restored_but_its_identity_can_link_again() {
+    let (ledger, pool) = fresh_with_sql("hostilehiddenlink").await;
+    let phone: Actor = "slack:T1:U1".parse().unwrap();
+    // The database refuses links in the future.
+    let begun = Timestamp::now();
+    let after = |seconds: u8| begun + SignedDuration::from_secs(i64::from(seconds));
+    let link = async |name: &str, second: u8| {
+        let (person, now) = (Person(name.into()), after(second));
+        let offer = LinkOffer { person, actor: actor(name), place: None, key: second.to_string() };
+        let lasts = SignedDuration::from_mins(10);
+        assert!(ledger.offer_link(&offer, &[second; 32], lasts, now).await.unwrap());
+        ledger.redeem_link(&[second; 32], &phone, now).await.unwrap();
+        assert_eq!(ledger.person_of(&phone).await.unwrap(), Some(offer.person));
+    };
+    link("ann", 1).await;
+    for hide in [
+        "update identity set person = 'nobody'",
+        "update identity set by_actor = 'console:nobody'",
+        "update identity set signature = ''",
+    ] {
+        assert!(refused(&pool, hide).await.contains("newer link"), "{hide}");
+    }
+    for (hide, next) in [("linked_at", 2), ("'2000-01-01'", 3)] {
+        write(&pool, &format!("update identity set unlinked_at = {hide}")).await;
+        assert!(refused(&pool, "update identity set unlinked_at = null").await.contains("newer link"));
+        link("ann", next).await;
+    }
+    assert!(ledger.unlink(&Person("ann".into()), &phone, &actor("ann"), after(4)).await.unwrap());
+    link("bob", 5).await;
 }
 
 #[tokio::test]

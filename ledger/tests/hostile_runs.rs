@@ -174,3 +174,45 @@ async fn verification_names_forged_steps_and_successes_and_only_counts_old_ones(
         assert!(faults.contains(what), "{what}: {faults}");
     }
 }
+
+#[tokio::test]
+async fn verification_names_requests_that_ended_only_in_the_database() {
+    let (ledger, pool) = fresh_with_sql("hostileauditends").await;
+    submitted(&ledger, "late", needs(1)).await;
+    assert_eq!(ledger.expire(at(30 * 86_400), 9).await.unwrap(), 1);
+    let denied = submitted(&ledger, "denied", needs(1)).await;
+    cast(&ledger, denied.id, &Vote { verdict: Verdict::Deny, ..vote(&denied, "bob") }).await.unwrap();
+    let stranded = submitted(&ledger, "stranded", allow()).await;
+    ledger.end_stranded(stranded.id, at(1)).await.unwrap();
+    let why = String::new;
+    let ends =
+        [Ended::Failed(why()), Ended::RolledBack(why()), Ended::Unknown(why()), Ended::Cancelled(why())];
+    for (number, ended) in ends.iter().enumerate() {
+        submitted(&ledger, &format!("web{number}"), allow()).await;
+        let fence = ledger.claim_runs("w", LEASE, 1, at(1)).await.unwrap().remove(0).fence;
+        ledger.end_run(&fence, ended, at(2)).await.unwrap();
+    }
+    assert_eq!(verify(&ledger).await.faults, []);
+
+    let mut expected = Vec::new();
+    for state in ["failed", "rolled_back", "unknown", "expired"] {
+        let id = submitted(&ledger, state, allow()).await.id;
+        if state != "expired" {
+            ledger.claim_runs("w", LEASE, 1, at(1)).await.unwrap();
+        }
+        write(&pool, &format!("update request set state = '{state}', expires_at = null where id = '{id}'"))
+            .await;
+        let what = format!("its state is {state}, but the audit log has another state");
+        expected.push(Fault::Unexplained { request: id, what });
+    }
+    // A matching entry does not explain a denial.
+    let id = submitted(&ledger, "forged", needs(1)).await.id;
+    let denial = format!(
+        r#"update request set state = 'denied', expires_at = null where id = '{id}';
+           insert into entry (at, kind, actor, request, body) values (now(), 'run.ended', 'petrel', '{id}', '{{"state": "denied"}}')"#
+    );
+    write(&pool, &denial).await;
+    expected
+        .push(Fault::Unexplained { request: id, what: "its state is denied, but nobody denied it".into() });
+    assert_eq!(verify(&ledger).await.faults, expected);
+}

@@ -1,6 +1,7 @@
 //! Tests of the inventory and of the versions of configurations.
 
-use crate::support::{NOW, at, fresh};
+use crate::hostile::write;
+use crate::support::{LEASE, NOW, allow, at, claimed, fresh, fresh_with_sql, submitted};
 use jiff::SignedDuration;
 use ledger::*;
 use serde_json::{Value, json};
@@ -99,6 +100,55 @@ async fn a_version_is_stored_only_if_the_configuration_has_changed() {
         change(2, &format!("cart:{number}{large}"), 3, false, 200 + number).await;
     }
     assert_eq!(ledger.versions(&VersionFilter::of(&cart(), 999)).await.unwrap().len(), 3, "5 MB at most");
+}
+
+#[tokio::test]
+async fn only_signed_versions_are_approved_or_can_be_restored() {
+    let (ledger, sql) = fresh_with_sql("inventory_signed").await;
+    let request = submitted(&ledger, "cart", allow()).await.id;
+    claimed(&ledger, "worker", LEASE).await;
+    let change = async |image: &str, request, second| {
+        let mut cart = seen("Deployment", "cart", 1, deployment(image, 2), second);
+        (cart.configurations[0].request, cart.configurations[0].is_scaled) = (request, true);
+        store(&ledger, vec![cart], &[], second).await;
+    };
+    let forge = async |number: u32, set: &str| {
+        let statements = format!(
+            "create temp table copy as select * from object_version where number = {number};
+             update copy set {set};
+             delete from object_version where number = {number};
+             insert into object_version select * from copy;
+             drop table copy"
+        );
+        write(&sql, &statements).await;
+    };
+    let filter = DriftFilter { clusters: vec!["prod-eu".into()], ..DriftFilter::default() };
+    let approved = async || ledger.drift(&filter).await.unwrap().first().map(|drift| drift.approved);
+    let signed = async |number| ledger.signed_configuration(&cart(), number).await.unwrap();
+
+    change("cart:1 \"ü\"\n\0", Some(request), 0).await;
+    change("cart:2", None, 1).await;
+    assert_eq!(signed(1).await, Some(deployment("cart:1 \"ü\"\n\u{fffd}", 2)));
+    assert_eq!(approved().await, Some(1));
+
+    forge(2, &format!("signature = null, request = '{request}', config = '{}'", deployment("evil", 0))).await;
+    change("cart:3", None, 2).await;
+    assert_eq!((signed(2).await, approved().await), (None, Some(1)));
+    assert_eq!(signed(3).await, Some(deployment("cart:3", 2)), "without the forged replicas");
+    assert_eq!(ledger.forged_rows(), 0, "versions from before the upgrade have no signature either");
+
+    let versions = ledger.versions(&VersionFilter::of(&cart(), 1)).await.unwrap();
+    let (actor, person): (Actor, _) = ("console:ann".parse().unwrap(), Person("ann".into()));
+    assert!(ledger.accept_version(&versions[0], &actor, &person, at(3)).await.unwrap());
+    change("cart:4", None, 4).await;
+    assert_eq!(approved().await, Some(3));
+    forge(3, "config = '{}'").await;
+    assert_eq!((signed(3).await, approved().await), (None, Some(1)));
+
+    change("cart:5", None, 5).await;
+    forge(4, &format!("request = '{request}'")).await;
+    assert_eq!((signed(4).await, approved().await), (None, None));
+    assert!(ledger.forged_rows() > 0);
 }
 
 #[tokio::test]

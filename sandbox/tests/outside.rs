@@ -1,11 +1,13 @@
 //! Access to other processes and to the network.
 
-use crate::environment::{all_layers, perl, sh, without};
-use sandbox::{Layer, ScriptEnd};
+use crate::environment::{all_layers, open_folder, perl, sh, without};
+use sandbox::{Layer, Sandbox, ScriptEnd};
+use std::fs::{Permissions, set_permissions};
 use std::io::Read;
 use std::net::TcpListener;
 use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixListener};
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram, UnixListener};
 use std::process::{Child, Command};
 
 /// The layers that block signals to outside processes. Some of them are sufficient alone.
@@ -45,8 +47,33 @@ async fn abstract_sockets_are_unreachable() {
     );
     let said = async |disabled: &[Layer]| perl(&without(disabled), &code).await.stdout.text();
     assert_eq!(said(&[]).await, "");
-    assert_eq!(said(&[Layer::NetworkNamespace]).await, "", "landlock stops it too");
-    assert_eq!(said(&[Layer::NetworkNamespace, Layer::Landlock]).await, "reached");
+    assert_eq!(said(&[Layer::Seccomp, Layer::Landlock]).await, "", "the namespace stops it too");
+    assert_eq!(said(&[Layer::Seccomp, Layer::NetworkNamespace]).await, "", "landlock stops it too");
+    assert_eq!(said(&[Layer::Seccomp, Layer::NetworkNamespace, Layer::Landlock]).await, "reached");
+}
+
+#[tokio::test]
+async fn sockets_in_shared_folders_are_unreachable() {
+    let folder = open_folder();
+    let (stream, datagram) = (folder.path().join("stream"), folder.path().join("datagram"));
+    let _listener = UnixListener::bind(&stream).expect("a socket");
+    let _receiver = UnixDatagram::bind(&datagram).expect("a socket");
+    for path in [&stream, &datagram] {
+        set_permissions(path, Permissions::from_mode(0o777)).expect("permissions");
+    }
+    let code = format!(
+        "use Socket; \
+         socketpair(A, B, PF_UNIX, SOCK_STREAM, 0) and print 'pair'; \
+         socket(C, PF_UNIX, SOCK_STREAM, 0) and connect(C, pack_sockaddr_un('{}')) and print ' stream'; \
+         socketpair(D, E, PF_UNIX, SOCK_DGRAM, 0) and send(D, 'x', 0, pack_sockaddr_un('{}')) and print ' datagram'",
+        stream.display(),
+        datagram.display()
+    );
+    let said = async |disabled: &[Layer]| {
+        perl(&Sandbox { read: vec![folder.path().into()], ..without(disabled) }, &code).await.stdout.text()
+    };
+    assert_eq!(said(&[]).await, "pair");
+    assert_eq!(said(&[Layer::Seccomp]).await, "pair stream datagram");
 }
 
 #[tokio::test]

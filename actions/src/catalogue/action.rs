@@ -4,7 +4,7 @@ use super::definition::Definition;
 use crate::autoscaler::NoStudy;
 use crate::cluster::{Cluster, ClusterError, Right};
 use crate::objects::Named;
-use crate::policy::Scope;
+use crate::policy::Access;
 use crate::runbook::Runbook;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
@@ -95,9 +95,9 @@ pub struct PlanContext<'a> {
     pub request: RequestId,
     /// The time that the plan uses for timestamps.
     pub at: Timestamp,
-    /// Fails if the requester may not `describe` an object.
+    /// Fails if the requester may not run a query, such as `describe`, in the target's cluster.
     /// Actions that read other objects must call it, because the plan shows them (G13).
-    pub may_read: &'a (dyn Fn(&Scope) -> Result<(), String> + Sync),
+    pub may_read: &'a (dyn Fn(&Access) -> Result<(), String> + Sync),
     /// The person who asks for the change.
     pub person: &'a Person,
     /// The approved rendering of a Helm chart, when a request is planned again.
@@ -140,6 +140,9 @@ pub enum PlanError {
     /// The target is already as requested.
     #[error("nothing to do: {0}")]
     Nothing(String),
+    /// A drill or a temporary change is in the way. The request itself is not at fault.
+    #[error("{0}")]
+    Occupied(String),
     /// Petrel is busy. A retry can succeed.
     #[error("{0}")]
     Busy(String),

@@ -3,7 +3,7 @@
 use super::{change::merge_patch, draft::unblock, manifest, prelude::*};
 use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, exact};
 use crate::objects::{configured, diff, diff_new, listed, node_access, service_accounts, text};
-use crate::policy::Scope;
+use crate::policy::{Access, Scope};
 use futures::future::try_join_all;
 use ledger::{Flow, Target, UndoWhen};
 use serde_json::Map;
@@ -15,6 +15,8 @@ const AT_ONCE: usize = 10;
 const MAX_NAMES: usize = 3;
 /// How many seconds the run waits for a cluster that does not respond.
 const PATIENCE_S: u32 = 300;
+/// The warning for a change that scales a workload to zero.
+pub(super) const NO_REPLICA: &str = "no replica is left, so requests to the workload fail";
 /// Kinds that grant rights or affect the objects of other teams.
 pub(super) const POWERFUL: [&str; 12] = [
     "Role",
@@ -182,6 +184,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let is_high = |change: &ObjectChange| {
         POWERFUL.contains(&change.object.kind.as_str())
             || replaces_pods(change)
+            || change.before.as_ref().is_some_and(|before| scales_to_zero(before, &change.after))
             || !new_powers(change).is_empty()
     };
     let risk = if changes.iter().any(is_high) { Risk::High } else { Risk::Medium };
@@ -198,6 +201,12 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         verify,
         ..context.blank_plan(summary(&changes))
     })
+}
+
+/// Whether a change removes all replicas of an object that has some.
+pub(super) fn scales_to_zero(before: &Value, after: &Value) -> bool {
+    let replicas = |object: &Value| object["spec"]["replicas"].as_u64();
+    replicas(before).is_some_and(|count| count > 0) && replicas(after) == Some(0)
 }
 
 /// Returns warnings about powers that pods get through a change.
@@ -265,7 +274,8 @@ async fn attempt(
         return Err(PlanError::Invalid(why));
     }
     let namespace = served.namespaced.then(|| namespace_of(manifest, context.target));
-    (context.may_read)(&Scope::of_object(&kind, namespace.as_deref(), &name)).map_err(PlanError::Invalid)?;
+    let scope = Scope::of_object(&kind, namespace.as_deref(), &name);
+    (context.may_read)(&Access { scope, ..Access::describe(context.target) }).map_err(PlanError::Invalid)?;
     let mut body = manifest.clone();
     if let Some(namespace) = &namespace {
         body["metadata"]["namespace"] = namespace.as_str().into();
@@ -298,6 +308,10 @@ pub(super) async fn rollout(
     verify: &mut Verify,
 ) -> Result<()> {
     let ObjectChange { object: reference, before, after, .. } = change;
+    let stops = before.as_ref().is_some_and(|before| scales_to_zero(before, after));
+    if stops && !blast.notes.iter().any(|note| note == NO_REPLICA) {
+        blast.notes.push(NO_REPLICA.into());
+    }
     let is_same = before.as_ref().is_some_and(|before| before["spec"] == after["spec"]);
     if is_same || !WORKLOADS.contains(&reference.kind.as_str()) {
         return Ok(());

@@ -119,6 +119,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     draft.conditions = keys.iter().map(field).collect();
     draft.within_s = 300;
     let mut plan = draft.plan(context, &subject)?;
+    // The plan also depends on workloads, so the runner must always plan again (G3).
+    plan.resource_version.clear();
     plan.flow = Flow { undo: UndoWhen::AfterFailure, each: true, ..Flow::default() };
     let all = context.parameters["restart_all"] == true;
     let at = context.at.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string();

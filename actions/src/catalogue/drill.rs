@@ -76,7 +76,7 @@ impl Action for Drill {
         Box::pin(async move {
             // The drill would take a temporary value for the previous state, and restore it later.
             if let Some(other) = super::temporary::in_effect(&context).await?.first() {
-                return Err(PlanError::Invalid(format!(
+                return Err(PlanError::Occupied(format!(
                     "request {0} has changed the target temporarily; wait, or end it with `cancel {0}`",
                     other.id.short()
                 )));

@@ -7,7 +7,7 @@ use super::helm_impact::{
 use super::prelude::*;
 use crate::helm::{self, Release};
 use crate::objects::Secrets;
-use crate::policy::Scope;
+use crate::policy::{Access, Scope};
 use crate::secret::HIDDEN;
 use std::collections::BTreeSet;
 
@@ -52,7 +52,8 @@ pub async fn compare(
         [release].into_iter().chain(all.collect::<BTreeSet<_>>()).cloned().collect();
     for object in &objects {
         let scope = Scope::of_object(&object.kind, object.namespace.as_deref(), &object.name);
-        (context.may_read)(&scope).map_err(PlanError::Invalid)?;
+        (context.may_read)(&Access { scope, ..Access::describe(context.target) })
+            .map_err(PlanError::Invalid)?;
     }
 
     let copies = Secrets::of([&old.config, &new.config]);

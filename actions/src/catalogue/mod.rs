@@ -59,7 +59,7 @@ pub use loaded::{generation, load_runbooks};
 pub use parameter::{Kind, Parameter, ParameterPosition};
 pub use proposed::drawing;
 pub(crate) use temporary::temporarily;
-pub use watch::{AppliedProposal, Due, WatchResult};
+pub use watch::{AppliedProposal, Due};
 
 /// Returns the actions that are written in Rust.
 pub fn built_in() -> &'static [&'static dyn Action] {

@@ -1,5 +1,6 @@
 //! `restore` returns an object to a version that the inventory has stored.
 
+use super::apply::{NO_REPLICA, scales_to_zero};
 use super::{change::merge_patch, prelude::*};
 use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, RbacResource, SERVICES};
 use crate::objects::configured;
@@ -75,11 +76,18 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         Some(number) => number as u32,
         None => approved(&context, ledger, &subject).await?,
     };
-    let found = ledger.configuration(&subject.target, number).await;
+    let found = ledger.signed_configuration(&subject.target, number).await;
     let Some(wanted) = found.map_err(|error| late(&context, &error))? else {
         let (words, kind) = (subject.words(), subject.reference.kind.to_lowercase());
-        let list = format!("`versions {kind}/{}`", subject.reference.name);
-        return Err(PlanError::Invalid(format!("{words} has no version {number}; {list} lists them")));
+        let list = format!("versions {kind}/{}", subject.reference.name);
+        let unsigned = ledger.configuration(&subject.target, number).await;
+        return Err(PlanError::Invalid(match unsigned.map_err(|error| late(&context, &error))? {
+            None => format!("{words} has no version {number}; `{list}` lists them"),
+            Some(_) => format!(
+                "version {number} of {words} has no valid signature: it is older than an upgrade of Petrel or \
+                 its key, or somebody changed the database. Check it with `{list} {number}`, and use `apply`"
+            ),
+        }));
     };
     let now = watcher::configuration(context.cluster.name(), &subject.object, ledger.keys());
     let mut kept = Vec::new();
@@ -98,6 +106,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     };
     let note = |field: &String| format!("{field} keeps its present value, because Petrel keeps no secrets");
     draft.blast.notes.extend(kept.iter().map(note));
+    if scales_to_zero(&subject.object, &draft.after) {
+        draft.blast.notes.push(NO_REPLICA.into());
+    }
     draft.summary = format!("restore version {number} of {}", subject.words());
     draft.about_replicas = true;
     draft.risk = if is_workload { Risk::High } else { Risk::Medium };

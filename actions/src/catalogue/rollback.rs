@@ -4,6 +4,14 @@ use super::{change::strategic_patch, prelude::*};
 use crate::cluster::ClusterError;
 use crate::json::items;
 use crate::objects::{PodRevision, STEP_ANNOTATION, canonical, revisions};
+use crate::policy::Access;
+use jiff::Timestamp;
+use ledger::{
+    IncidentFilter, Phase, RequestState, RequestView, StepRecord, StepState, event::Workload, incident::Group,
+};
+
+/// How many of a workload's newest incidents Petrel compares with its revisions.
+const MAX_INCIDENTS: u32 = 100;
 
 pub struct Rollback;
 
@@ -48,7 +56,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let revisions = revisions(&subject.cluster, &subject.object).await?;
     let current = canonical(subject.template());
     let to = context.parameters["to"].as_u64();
-    let useful = if to.is_none() { releases(&revisions, &current, was_undone(&subject)) } else { Vec::new() };
+    let attempts = undone_attempts(context, &revisions).await?;
+    let mut useful =
+        if to.is_none() { releases(&revisions, &current, was_undone(&subject)) } else { Vec::new() };
+    useful.retain(|revision| revision.template == current || !is_among(&attempts, revision));
     let wanted = choose(&useful, &current, is_observed(&subject), None)
         .or_else(|_| choose(&revisions, &current, is_observed(&subject), to))
         .map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.words())))?;
@@ -70,7 +81,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let blast = &mut draft.blast;
     // In a stuck rollout, some pods still run the wanted revision. The Deployment keeps them.
     blast.pods = blast.pods.saturating_sub(wanted.pods);
-    if was_rolled_back(&revisions, wanted) {
+    if was_rolled_back(&revisions, wanted) || is_among(&attempts, wanted) {
         blast.notes.push(format!(
             "revision {} was itself rolled back before; choose another one with --to, unless its fault is fixed",
             wanted.number
@@ -83,6 +94,12 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                 wanted.number
             ));
         }
+    } else if had_incident(&revisions, wanted, &incident_starts(context).await) {
+        // Name no details, because some readers of the request may not read the incident.
+        blast.notes.push(format!(
+            "an incident began while the release of revision {} was running; if that release caused it, choose another revision with --to",
+            wanted.number
+        ));
     }
     if !wanted.cause.is_empty() {
         blast.facts.push((format!("Revision {}", wanted.number), wanted.cause.clone()));
@@ -146,6 +163,39 @@ fn releases(revisions: &[PodRevision], current: &Value, was_undone: bool) -> Vec
     revisions.iter().filter(|one| one.template == *current || !is_useless(one)).cloned().collect()
 }
 
+/// Returns the revisions that a request has rolled out and then undone.
+async fn undone_attempts<'r>(
+    context: PlanContext<'_>,
+    revisions: &'r [PodRevision],
+) -> Result<Vec<&'r PodRevision>> {
+    let rolls_out =
+        |step: &Step| matches!(step, Step::Patch { body, .. } if body["spec"]["template"].is_object());
+    let undoes = |step: &StepRecord| (step.phase, step.state) == (Phase::Undo, StepState::Done);
+    let mut attempts = Vec::new();
+    for revision in revisions {
+        let Some((ledger, request)) = context.ledger.zip(revision.request) else { continue };
+        let view = ledger.view(request).await.map_err(|error| PlanError::Busy(error.to_string()))?;
+        let Some(RequestView { request, steps, .. }) = view else { continue };
+        // A return to an earlier release is no attempt, even if it was only temporary.
+        let is_new = revision.number == revision.first || request.state == RequestState::RolledBack;
+        if is_new
+            && request.plan.action != DEFINITION.name
+            && request.plan.target.key() == context.target.key()
+            && request.plan.steps.iter().any(|step| rolls_out(step.shown()))
+            && steps.iter().any(undoes)
+        {
+            attempts.push(revision);
+        }
+    }
+    Ok(attempts)
+}
+
+/// Returns true if a revision is one of these attempts, or a later restart of one.
+fn is_among(attempts: &[&PodRevision], revision: &PodRevision) -> bool {
+    let release = without_restart(&revision.template);
+    attempts.iter().any(|one| one.first <= revision.first && without_restart(&one.template) == release)
+}
+
 fn without_restart(template: &Value) -> Value {
     let mut template = template.clone();
     let mut annotations = template["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
@@ -198,14 +248,52 @@ fn was_rolled_back(revisions: &[PodRevision], revision: &PodRevision) -> bool {
     next.any(|next| (next.made, next.first) < (revision.made, revision.first))
 }
 
+/// Returns when the target's incidents began, or nothing if the requester may not read them (G13).
+/// The digest does not cover notes, so a later incident does not invalidate an approval.
+async fn incident_starts(context: PlanContext<'_>) -> Vec<Timestamp> {
+    let target = context.target;
+    let access = Access { query: "events".into(), ..Access::describe(target) };
+    let Some(ledger) = context.ledger.filter(|_| (context.may_read)(&access).is_ok()) else {
+        return Vec::new();
+    };
+    let group = Group::Workload {
+        cluster: Some(target.cluster.clone()),
+        namespace: target.namespace.clone(),
+        workload: Workload { kind: target.kind.clone(), name: target.name.clone() },
+    };
+    let filter = IncidentFilter { group: Some(group), limit: MAX_INCIDENTS, ..IncidentFilter::default() };
+    match ledger.find_incidents(&filter).await {
+        Ok(incidents) => incidents.iter().map(|(incident, _)| incident.times.began).collect(),
+        Err(error) => {
+            // A missing warning must not prevent a rollback.
+            tracing::warn!(%error, "could not read the incidents for the plan of a rollback");
+            Vec::new()
+        }
+    }
+}
+
+/// Returns true if an incident began while `wanted` was the current revision, or one that differs
+/// from it only by a restart. Kubernetes does not record when a workload returned to a revision.
+/// So this only checks the time from the creation of a revision to the creation of its successor.
+fn had_incident(revisions: &[PodRevision], wanted: &PodRevision, starts: &[Timestamp]) -> bool {
+    let mut by_age: Vec<&PodRevision> = revisions.iter().collect();
+    by_age.sort_by_key(|revision| (revision.made, revision.first));
+    let release = without_restart(&wanted.template);
+    by_age.windows(2).any(|pair| {
+        let (revision, next) = (pair[0], pair[1]);
+        next.first == revision.first + 1
+            && without_restart(&revision.template) == release
+            && starts.iter().any(|start| (revision.made..next.made).contains(start))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jiff::Timestamp;
 
     fn revision(number: u64, image: &str) -> PodRevision {
         let (template, made) = (json!({"image": image}), Timestamp::from_second(number as i64).unwrap());
-        PodRevision { number, template, cause: String::new(), pods: 0, made, first: number }
+        PodRevision { number, template, cause: String::new(), pods: 0, made, first: number, request: None }
     }
 
     #[test]
@@ -222,6 +310,22 @@ mod tests {
         );
         let at_once = |revision: PodRevision| PodRevision { made: Timestamp::UNIX_EPOCH, ..revision };
         assert!(rolled_back([at_once(revision(2, "b")), at_once(again(1, 3))]), "within one second");
+    }
+
+    #[test]
+    fn an_incident_belongs_to_the_release_that_was_running_when_it_began() {
+        let blamed = |all: &[PodRevision], second: i64| -> Vec<u64> {
+            let starts = [Timestamp::from_second(second).unwrap()];
+            all.iter().filter(|one| had_incident(all, one, &starts)).map(|one| one.number).collect()
+        };
+        let mut restarted = revision(3, "broken");
+        restarted.template["metadata"] = json!({"annotations": {"kubectl.kubernetes.io/restartedAt": "now"}});
+        let all = [revision(1, "good"), revision(2, "broken"), restarted, revision(4, "fixed")];
+        assert_eq!(blamed(&all, 2), [2, 3], "a restart is the same release");
+        assert!(blamed(&all, 0).is_empty() && blamed(&all, 4).is_empty());
+        let again = PodRevision { number: 3, ..revision(1, "a") };
+        let all = [revision(2, "b"), again, revision(4, "c")];
+        assert!(blamed(&all, 3).is_empty(), "nobody knows when revision 3 replaced revision 2");
     }
 
     #[test]

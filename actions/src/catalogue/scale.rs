@@ -123,7 +123,7 @@ async fn impact(subject: &LiveTarget, now: u32, wanted: u32) -> Result<(Blast, R
         risk_of_more(now, wanted, &room)
     };
     if wanted == 0 {
-        blast.notes.push("no replica is left, so requests to the workload fail".into());
+        blast.notes.push(super::apply::NO_REPLICA.into());
     }
     blast.notes.extend(autoscalers.unknown);
     for (name, least, most) in autoscalers.items {

@@ -79,7 +79,7 @@ pub async fn in_effect(context: &PlanContext<'_>) -> Result<Vec<Request>, PlanEr
 /// The new plan would take their values for the previous state, and so make them permanent.
 async fn check_overlap(context: &PlanContext<'_>, plan: &Plan) -> Result<(), PlanError> {
     if let Some(drill) = running(context).await?.iter().find(|other| other.plan.fault().is_some()) {
-        return Err(PlanError::Invalid(format!(
+        return Err(PlanError::Occupied(format!(
             "drill {} is running, and the end of a temporary change would bring its fault back; leave out --for",
             drill.id.short()
         )));
@@ -90,7 +90,7 @@ async fn check_overlap(context: &PlanContext<'_>, plan: &Plan) -> Result<(), Pla
         steps.any(|step| matches!(step, Step::Patch { body: theirs, .. } if share_a_field(body, theirs)))
     };
     let Some(other) = in_effect(context).await?.into_iter().find(overlaps) else { return Ok(()) };
-    Err(PlanError::Invalid(format!(
+    Err(PlanError::Occupied(format!(
         "request {0} has already changed this temporarily; end it first with `cancel {0}`",
         other.id.short()
     )))

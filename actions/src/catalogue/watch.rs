@@ -16,15 +16,26 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, Request};
 use serde_json::{Value, json};
 use std::time::Duration;
+use tokio::sync::OnceCell;
 
 /// How many points in time are compared.
 const STEPS: u32 = 60;
 const MIN_STEP: Duration = Duration::from_secs(5);
 
-/// An applied `hpa propose` request, with its forecast.
+/// An applied `hpa propose` request.
 pub struct AppliedProposal {
+    request: Request,
     workload: ObjectRef,
     object: Value,
+    /// The `spec` fields that the proposal has set.
+    wanted: Value,
+    floors: Option<Floors>,
+    /// Computed on first use, because the schedule must also work without Prometheus.
+    forecast: OnceCell<Option<ExpectedLoad>>,
+}
+
+/// The forecast behind a proposal.
+struct ExpectedLoad {
     /// Name of the metric that measures the load.
     metric: String,
     /// CPU cores per unit of load, and cores of an idle pod.
@@ -35,18 +46,6 @@ pub struct AppliedProposal {
     /// Unix time of the first value in `mean`.
     first: i64,
     step: Duration,
-    /// The `spec` fields that the proposal has set.
-    wanted: Value,
-    floors: Option<Floors>,
-    applied: Timestamp,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct WatchResult {
-    /// How the measured load compares with the forecast.
-    pub record: WatchRecord,
-    /// A step of the approved schedule that must be applied now.
-    pub due: Option<Due>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +57,7 @@ pub struct Due {
 }
 
 impl AppliedProposal {
-    /// Returns `None` if the request proposed no autoscaler, or if there was no forecast.
+    /// Returns `None` unless the request proposed an autoscaler with a schedule or a forecast.
     pub async fn begin(cluster: &Cluster, request: &Request) -> Result<Option<AppliedProposal>, PlanError> {
         let (Some(context), Some(wanted)) =
             (proposed::proposal(cluster, request), proposed::wanted_spec(request))
@@ -66,47 +65,69 @@ impl AppliedProposal {
             return Ok(None);
         };
         let subject = LiveTarget::read(&context).await?;
+        let applied = AppliedProposal {
+            request: request.clone(),
+            workload: subject.reference.clone(),
+            object: subject.object.clone(),
+            wanted: wanted.clone(),
+            floors: floors(request),
+            forecast: OnceCell::new(),
+        };
+        let is_monitored = applied.floors.is_some() || applied.forecast(cluster).await?.is_some();
+        Ok(is_monitored.then_some(applied))
+    }
+
+    /// Returns the forecast, or `None` if the metrics do not allow one.
+    async fn forecast(&self, cluster: &Cluster) -> Result<Option<&ExpectedLoad>, PlanError> {
+        if !self.forecast.initialized() {
+            let computed = self.compute_forecast(cluster).await?;
+            // If a concurrent call was faster, keep its result.
+            let _ = self.forecast.set(computed);
+        }
+        Ok(self.forecast.get().and_then(Option::as_ref))
+    }
+
+    async fn compute_forecast(&self, cluster: &Cluster) -> Result<Option<ExpectedLoad>, PlanError> {
+        let Some(context) = proposed::proposal(cluster, &self.request) else { return Ok(None) };
         let wish = wish(&context);
-        let found = autoscaler::outlook(cluster, &subject.reference, &subject.object, &wish).await?;
+        let found = autoscaler::outlook(cluster, &self.workload, &self.object, &wish).await?;
         let Some(LoadForecast { series, forecast, relation, request: size }) = found else { return Ok(None) };
         let (Some(step), Some(first)) = (series.step(), series.time_at(series.values().len())) else {
             return Ok(None);
         };
-        Ok(Some(AppliedProposal {
-            workload: subject.reference.clone(),
-            object: subject.object.clone(),
+        Ok(Some(ExpectedLoad {
             metric: wish.load.unwrap_or_else(|| autoscaler::RESOURCE.into()),
             relation,
             size,
             mean: forecast.mean.to_vec(),
             first,
             step,
-            wanted: wanted.clone(),
-            floors: proposed::wanted_metadata(request)
-                .and_then(|metadata| Floors::of(&json!({"metadata": metadata}))),
-            applied: request.updated_at,
         }))
     }
 
-    /// Returns `None` if somebody has changed or restored the autoscaler.
-    pub async fn look(
+    /// Reads the autoscaler. Returns `None` if somebody has changed or restored it.
+    pub async fn hpa(&self, cluster: &Cluster) -> Result<Option<Value>, PlanError> {
+        let hpas = autoscaler::of_workload(cluster, &self.workload).await?;
+        Ok(hpas.iter().find(|hpa| self.stands(hpa)).cloned())
+    }
+
+    /// Compares the measured load with the forecast. Returns `None` if there is no forecast.
+    pub async fn measure(
         &self,
         cluster: &Cluster,
         bounds: &Bounds,
         now: Timestamp,
-    ) -> Result<Option<WatchResult>, PlanError> {
-        let hpas = autoscaler::of_workload(cluster, &self.workload).await?;
-        let Some(hpa) = hpas.iter().find(|hpa| self.stands(hpa)) else { return Ok(None) };
-        let due = self.due(hpa, now);
+    ) -> Result<Option<WatchRecord>, PlanError> {
+        let Some(forecast) = self.forecast(cluster).await? else { return Ok(None) };
         let slowest_start = self.slowest_start(cluster, now).await?;
         // The forecast may start minutes after the last measured value.
         // The first value of the forecast applies to these minutes.
-        let begun = self.applied.as_second();
+        let begun = self.request.updated_at.as_second();
         let since = Duration::from_secs(u64::try_from(now.as_second() - begun).unwrap_or(0));
-        let step = (since / STEPS).clamp(MIN_STEP, self.step.max(MIN_STEP));
+        let step = (since / STEPS).clamp(MIN_STEP, forecast.step.max(MIN_STEP));
         let range = Range::before(now, since, step);
         let (load, ready) = futures::future::try_join(
-            autoscaler::points(cluster, &self.workload, &self.metric, range, step),
+            autoscaler::points(cluster, &self.workload, &forecast.metric, range, step),
             autoscaler::points(cluster, &self.workload, "ready", range, step),
         )
         .await
@@ -117,12 +138,12 @@ impl AppliedProposal {
         let moments = (range.start()..=range.end()).step_by(range.step() as usize);
         let moments: Vec<i64> = moments.filter(|moment| *moment >= begun).collect();
         let of = |value: &dyn Fn(i64) -> f64| moments.iter().map(|moment| value(*moment)).collect::<Vec<_>>();
-        let expected = of(&|moment| foreseen(&self.mean, self.step, (moment - self.first) as f64));
-        let came = of(&|moment| at(&load, moment) * self.relation.per_load);
-        let carries = (self.size * self.busy(bounds) - self.relation.idle).max(0.0);
+        let expected =
+            of(&|moment| foreseen(&forecast.mean, forecast.step, (moment - forecast.first) as f64));
+        let came = of(&|moment| at(&load, moment) * forecast.relation.per_load);
+        let carries = (forecast.size * self.busy(bounds) - forecast.relation.idle).max(0.0);
         let held = of(&|moment| at(&ready, moment) * carries);
-        let record = WatchRecord { slowest_start, ..compare(&expected, &came, &held, step) };
-        Ok(Some(WatchResult { record, due }))
+        Ok(Some(WatchRecord { slowest_start, ..compare(&expected, &came, &held, step) }))
     }
 
     /// Returns the CPU usage that counts as a shortage, as a fraction of the requests.
@@ -133,8 +154,8 @@ impl AppliedProposal {
     }
 
     /// Returns true if the proposal has a schedule of minimums.
-    pub fn is_scheduled(&self) -> bool {
-        self.floors.is_some()
+    pub fn is_scheduled(request: &Request) -> bool {
+        floors(request).is_some()
     }
 
     /// Returns true if the autoscaler still has the proposed settings.
@@ -151,7 +172,8 @@ impl AppliedProposal {
             && hpa["spec"]["maxReplicas"] == self.wanted["maxReplicas"]
     }
 
-    fn due(&self, hpa: &Value, now: Timestamp) -> Option<Due> {
+    /// Returns the step of the approved schedule that must be applied now.
+    pub fn due(&self, hpa: &Value, now: Timestamp) -> Option<Due> {
         let floors = self.floors.as_ref()?;
         let (index, replicas) = floors.at(now)?;
         let is_last = index == floors.last();
@@ -172,8 +194,12 @@ impl AppliedProposal {
                 None if has_condition(pod, "Ready") => return None,
                 None => now.duration_since(created),
             };
-            Duration::try_from(took).ok().filter(|_| created >= self.applied)
+            Duration::try_from(took).ok().filter(|_| created >= self.request.updated_at)
         });
         Ok(took.max())
     }
+}
+
+fn floors(request: &Request) -> Option<Floors> {
+    proposed::wanted_metadata(request).and_then(|metadata| Floors::of(&json!({"metadata": metadata})))
 }

@@ -38,7 +38,7 @@ impl Gate {
                 Explanation::Decided(Box::new(shown.plan), explained)
             }
             Err(Unplanned::NoPlan(why) | Unplanned::Nothing(why)) => Explanation::NoPlan(why),
-            Err(Unplanned::Unknown(refusal)) => Explanation::NoPlan(refusal.to_string()),
+            Err(Unplanned::Declined(refusal)) => Explanation::NoPlan(refusal.to_string()),
             Err(Unplanned::Refused(explained)) => Explanation::Refused(explained),
             Err(Unplanned::Ledger(error)) => return Err(error),
         })

@@ -1,7 +1,7 @@
 //! Asks the current policy about stored requests.
 
 use crate::cluster::{Cluster, Clusters};
-use crate::policy::{Facts, Policy, RequestFacts, Scope, Who};
+use crate::policy::{Access, Facts, Policy, RequestFacts, Who};
 use jiff::Timestamp;
 use ledger::{Activity, Ask, Decision, MaskedPlan, Refusal, Request, Start};
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ fn still_enough(
         policy.is_enough(&request.decision, &decision)
     };
     let (is_stricter, changed) = if policy.version() == request.policy {
-        // Groups from the identity provider are unknown here, so an approval can look insufficient.
+        // Older requests lack the identity provider's groups, so an approval can look insufficient.
         // Refuse only if maintenance or error budgets make the difference.
         let is_stricter = !is_enough(policy) && policy.at_best(&request.ask.target).iter().any(is_enough);
         (is_stricter, "The maintenance or the error budget")
@@ -66,30 +66,32 @@ fn still_enough(
 }
 
 /// Implements `PlanContext::may_read` for stored requests.
-/// Fails if the requester may not read `scope`.
+/// Fails if the requester may not run this query.
 pub fn may_read(
     clusters: &Clusters,
     policy: &Policy,
     request: &Request,
-    scope: &Scope,
+    access: &Access,
     now: Timestamp,
 ) -> Result<(), String> {
     let who = requester(policy, request);
-    let check = |facts: Facts<'_>| readable(policy, &facts.asked, scope);
+    let check = |facts: Facts<'_>| readable(policy, &facts.asked, access);
     with_facts(clusters, &who, &request.ask, &request.plan, now, check)
 }
 
-pub fn readable(policy: &Policy, asked: &RequestFacts<'_>, scope: &Scope) -> Result<(), String> {
-    policy.unreadable(asked, scope).map_or(Ok(()), |(_, reason)| Err(reason))
+pub fn readable(policy: &Policy, asked: &RequestFacts<'_>, access: &Access) -> Result<(), String> {
+    policy.unreadable(asked, access).map_or(Ok(()), |(_, reason)| Err(reason))
 }
 
-/// Returns the requester with the groups of the current policy.
+/// Returns the requester with the groups of the current policy, and those that the identity
+/// provider assigned when the request was made.
 /// A requester who was removed from the policy file has no groups.
 fn requester(policy: &Policy, request: &Request) -> Who {
     let person = &request.ask.person;
     // Ignore the identity if it belongs to another person now.
     let who = policy.who(&request.ask.actor).filter(|who| who.person == *person);
     let who = who.or_else(|| policy.person(person));
+    let who = who.map(|who| policy.with_oidc_groups(who, request.ask.oidc_groups.clone()));
     who.unwrap_or_else(|| Who { person: person.clone(), groups: Vec::new() })
 }
 

@@ -105,6 +105,42 @@ impl GitConfig {
         };
         name(&self.repository) == name(address)
     }
+
+    /// Returns true if a revision in Argo CD or Flux names the configured branch.
+    pub(super) fn has_revision(&self, revision: &str) -> bool {
+        revision.trim_start_matches("refs/heads/") == self.branch
+    }
+}
+
+/// Returns the `[[git]]` for a revision of a repository, or `None` if the repository has none.
+/// Fails if Petrel knows no branch whose pull requests would change this revision.
+pub(super) fn for_revision<'c>(
+    configs: &'c [GitConfig],
+    address: &str,
+    revision: &str,
+) -> Result<Option<&'c GitConfig>, String> {
+    let entries: Vec<&GitConfig> = configs.iter().filter(|config| config.is_at(address)).collect();
+    let Some(&first) = entries.first() else { return Ok(None) };
+    let repository = &first.repository;
+    // For Argo CD, both mean the default branch.
+    if matches!(revision, "" | "HEAD") {
+        if entries.len() == 1 {
+            return Ok(Some(first));
+        }
+        return Err(format!(
+            "the cluster follows the default branch of {repository}, and several [[git]] in petrel.toml \
+             name this repository. Add a [[git.path]] to the one for the default branch"
+        ));
+    }
+    if let Some(&config) = entries.iter().find(|config| config.has_revision(revision)) {
+        return Ok(Some(config));
+    }
+    let branches: Vec<&str> = entries.iter().map(|config| config.branch.as_str()).collect();
+    Err(format!(
+        "the cluster follows {revision} of {repository}, but pull requests go to {}. If that is a branch, \
+         add a [[git]] for it to petrel.toml. Otherwise edit the manifests by hand",
+        branches.join(" or ")
+    ))
 }
 
 #[cfg(test)]
@@ -126,6 +162,27 @@ mod tests {
             assert!(shop.is_at(address), "{address}");
         }
         assert!(!shop.is_at("https://github.com/acme/shop2"));
+    }
+
+    #[test]
+    fn only_the_configured_branch_fits() {
+        let shop = config("github", "https://github.com/acme/shop");
+        assert!(["main", "refs/heads/main"].iter().all(|revision| shop.has_revision(revision)));
+        assert!(!["prod", "v1.2", "refs/tags/main"].iter().any(|revision| shop.has_revision(revision)));
+    }
+
+    #[test]
+    fn the_default_branch_fits_only_a_single_entry() {
+        let address = "https://github.com/acme/shop";
+        let main = config("github", address);
+        let both = [GitConfig { branch: "staging".into(), ..main.clone() }, main];
+        for revision in ["", "HEAD"] {
+            assert_eq!(for_revision(&both[1..], address, revision), Ok(Some(&both[1])));
+            assert!(for_revision(&both, address, revision).unwrap_err().contains("Add a [[git.path]]"));
+        }
+        assert_eq!(for_revision(&both, address, "main"), Ok(Some(&both[1])));
+        assert!(for_revision(&both, address, "master").unwrap_err().contains("staging or main"));
+        assert_eq!(for_revision(&both, "https://github.com/acme/other", "HEAD"), Ok(None));
     }
 
     #[test]

@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::Method;
+use jiff::Timestamp;
 use ledger::{PullRequest, PullState};
 use serde_json::{Value, json};
 
@@ -134,18 +135,21 @@ impl Repository<'_> {
         Ok(())
     }
 
-    /// Returns the pull request of a branch. It can be open, merged or closed.
+    /// Returns the pull request from a branch into the base. It can be open, merged or closed.
     pub async fn find(&self, branch: &str) -> Result<Option<PullRequest>, String> {
-        let branch = encoded(branch);
+        let (branch, base) = (encoded(branch), encoded(self.base));
         let address = match self.host {
             Host::GitHub => {
                 let path = self.name.trim_end_matches('/').rsplit('/').nth(1).unwrap_or_default();
-                format!("/pulls?state=all&head={path}:{branch}")
+                format!("/pulls?state=all&head={path}:{branch}&base={base}")
             }
-            Host::GitLab => format!("/merge_requests?state=all&source_branch={branch}"),
+            Host::GitLab => {
+                format!("/merge_requests?state=all&source_branch={branch}&target_branch={base}&per_page=100")
+            }
         };
         let found = self.get(&address).await?;
-        found.get(0).map(|pull| self.pull(pull)).transpose()
+        let own = found.as_array().into_iter().flatten().find(|pull| self.is_into_base(pull));
+        own.map(|pull| self.pull(pull)).transpose()
     }
 
     pub async fn open(&self, branch: &str, title: &str, text: &str) -> Result<PullRequest, String> {
@@ -162,9 +166,23 @@ impl Repository<'_> {
         self.pull(&self.call(Method::POST, address, body).await?)
     }
 
-    pub async fn look(&self, number: i64) -> Result<PullRequest, String> {
+    /// Returns a pull request, and the time of its merge into the base.
+    pub async fn look(&self, number: i64) -> Result<(PullRequest, Option<Timestamp>), String> {
         let kind = if self.host == Host::GitHub { "pulls" } else { "merge_requests" };
-        self.pull(&self.get(&format!("/{kind}/{number}")).await?)
+        let answer = self.get(&format!("/{kind}/{number}")).await?;
+        let pull = self.pull(&answer)?;
+        let merged_at = answer["merged_at"].as_str().filter(|_| pull.state == PullState::Merged);
+        Ok((pull, merged_at.and_then(|at| at.parse().ok())))
+    }
+
+    /// Whether a pull request leads from a branch of this repository into the base. People can
+    /// change the target of a pull request, and a fork can have a branch with any name.
+    fn is_into_base(&self, pull: &Value) -> bool {
+        let (branch, source, target) = match self.host {
+            Host::GitHub => (&pull["base"]["ref"], &pull["head"]["repo"]["id"], &pull["base"]["repo"]["id"]),
+            Host::GitLab => (&pull["target_branch"], &pull["source_project_id"], &pull["target_project_id"]),
+        };
+        branch.as_str() == Some(self.base) && !source.is_null() && source == target
     }
 
     fn pull(&self, answer: &Value) -> Result<PullRequest, String> {
@@ -175,11 +193,15 @@ impl Repository<'_> {
         let (Some(number), Some(url)) = (answer[number].as_i64(), answer[url].as_str()) else {
             return Err(format!("{} did not describe the pull request", self.name));
         };
+        let is_merged = answer["merged_at"].is_string();
         let state = match answer["state"].as_str() {
-            _ if answer["merged_at"].is_string() => PullState::Merged,
+            _ if is_merged && self.is_into_base(answer) => PullState::Merged,
+            // A merge into another branch does not change what the cluster follows (G6).
+            _ if is_merged => PullState::Closed,
             Some("closed") => PullState::Closed,
             _ => PullState::Open,
         };
-        Ok(PullRequest { repository: self.name.into(), number, url: url.into(), state })
+        let base = Some(self.base.into());
+        Ok(PullRequest { repository: self.name.into(), number, url: url.into(), state, base })
     }
 }

@@ -11,6 +11,8 @@ use std::ops::Range;
 /// Lists to which Petrel adds no items, because a request does not contain all their fields.
 const LISTS: [&str; 2] = ["containers", "initContainers"];
 const KUSTOMIZATIONS: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
+/// The start of the error of [`edit`] if the files have no place for a field.
+pub const NOT_SET: &str = "no manifest sets";
 
 pub struct ManifestFile {
     pub path: String,
@@ -52,7 +54,7 @@ pub fn changes(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), St
     let (mut new, mut old) = (BTreeMap::new(), BTreeMap::new());
     leaves(&body["spec"], &mut vec!["spec".into()], &mut new)?;
     if let Some((_, body)) = patch(&plan.undo).pop() {
-        // Ignore errors, because the old values only help to find images in a Kustomization.
+        // Ignore errors, because the old values only help to find images.
         let _ = leaves(&body["spec"], &mut vec!["spec".into()], &mut old);
     }
     let change = |(path, new): (Vec<String>, Value)| {
@@ -124,7 +126,7 @@ pub fn edit(
             let is_kustomization =
                 KUSTOMIZATIONS.iter().any(|name| files[*index].path.rsplit('/').next() == Some(name));
             let ranked = match mapped {
-                Some(path) => Ok((0, in_values(document, path, change))),
+                Some(path) => in_values(document, path, change).map(|edits| (0, edits)),
                 None if is_kustomization => {
                     in_kustomization(document, object, change).map(|edits| (1, edits))
                 }
@@ -145,7 +147,7 @@ pub fn edit(
                     Some(((*index, at), path))
                 });
                 let [(place, path)] = places.collect::<Vec<_>>()[..] else {
-                    return Err(format!("no manifest sets {what}"));
+                    return Err(format!("{NOT_SET} {what}"));
                 };
                 let fields = missing.entry(place).or_default();
                 *path.iter().fold(fields, |fields, name| &mut fields[name]) = new.clone();
@@ -270,16 +272,29 @@ fn in_kustomization(
     if places.is_empty() { Err(by_hand()) } else { Ok(places) }
 }
 
-fn in_values(document: &YamlNode, path: &str, change: &ManifestChange) -> Places {
+/// Fails if the value belongs to another image than the changed one, or cannot hold the new image.
+fn in_values(document: &YamlNode, path: &str, change: &ManifestChange) -> Result<Places, String> {
     let field = document.at(path.split('.'));
-    match (field, change.new.as_str().and_then(|image| parts(image).1)) {
-        // Charts have separate values for the repository and the tag of an image.
-        (Some(YamlNode::Scalar { text, .. }), Some(tag))
-            if change.last() == "image" && !text.contains(['/', ':']) =>
-        {
-            place(field, tag)
-        }
-        (field, _) => place(field, change.new.clone()),
+    let (Some(YamlNode::Scalar { text, .. }), Some(new), "image") =
+        (field, change.new.as_str(), change.last())
+    else {
+        return Ok(place(field, change.new.clone()));
+    };
+    let (text, old) = (text.as_str(), change.old.as_str().unwrap_or_default());
+    if text == old || text == new {
+        return Ok(place(field, new));
+    }
+    // Charts have separate values for the repository and the tag of an image.
+    // Check the repository too, because a sidecar can have the same tag as the application.
+    let ((was, old_tag), (repository, tag)) = (parts(old), parts(new));
+    let parent = path.rsplit_once('.').and_then(|(parent, _)| document.at(parent.split('.')));
+    let named = parent.and_then(|parent| parent.text("repository"));
+    let is_same = was == repository && named.is_none_or(|named| was.ends_with(named));
+    match tag {
+        Some(tag) if is_same && (old_tag == Some(text) || tag == text) => Ok(place(field, tag)),
+        _ => Err(format!(
+            "set the image {new} in the Helm values by hand: {path} has another image or only a tag"
+        )),
     }
 }
 
@@ -368,10 +383,25 @@ mod tests {
 
     #[test]
     fn values_of_a_chart_have_names_of_their_own() {
-        let own = "checkout:\n  count: 3\n  image:\n    repository: example/app\n    tag: v1\n";
+        let own = "checkout:\n  count: 3\n  image:\n    repository: example/app\n    tag: 1.42\n";
         let names = [("checkout.replicas", "checkout.count"), ("checkout.image", "checkout.image.tag")];
         let after = edited(&[("values.yaml", own)], &[replicas(6), image("example/app:1.50")], &names);
-        let expected = own.replace("count: 3", "count: 6").replace("tag: v1", "tag: \"1.50\"");
+        let expected = own.replace("count: 3", "count: 6").replace("tag: 1.42", "tag: \"1.50\"");
         assert_eq!(after, Ok(format!("values.yaml\n{expected}")), "without quotes, the tag would be 1.5");
+        let sidecar =
+            |old: &str| change("spec/template/spec/containers/proxy/image", json!(old), json!("envoy:1.31"));
+        for wrong in [
+            sidecar("envoy:1.30"),
+            sidecar("envoy:1.42"),
+            image("other/app:2"),
+            image("example/app@sha256:ab"),
+        ] {
+            let refused = edited(&[("values.yaml", own)], &[wrong], &names).unwrap_err();
+            assert!(refused.contains("by hand"), "{refused}");
+        }
+        let (whole, names) = ([("values.yaml", "image: example/app:1.42\n")], [("checkout.image", "image")]);
+        let after = edited(&whole, &[image("other/app:2")], &names);
+        assert_eq!(after.as_deref(), Ok("values.yaml\nimage: other/app:2\n"));
+        assert!(edited(&whole, &[sidecar("envoy:1.30")], &names).unwrap_err().contains("by hand"));
     }
 }

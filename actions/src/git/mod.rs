@@ -9,8 +9,12 @@ pub use config::{GitConfig, GitPath, Host};
 use crate::cluster::Cluster;
 use crate::gitops;
 use host::Repository;
-use ledger::{ObjectRef, PullRequest, Request};
+use jiff::{SignedDuration, Timestamp};
+use ledger::{ObjectRef, PullRequest, Request, Step};
 use std::collections::BTreeMap;
+
+/// Tolerated difference between the clocks of the Git host and the cluster.
+const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(5);
 
 /// Opens the pull request for a request, or returns the existing one.
 /// `link` is the address of the request's page. The error is shown to people.
@@ -21,19 +25,31 @@ pub async fn open(
     link: &str,
 ) -> Result<PullRequest, String> {
     let (object, changes) = manifest::changes(&request.plan)?;
-    let (config, path, values) = find(configs, cluster, &object).await?;
-    let repository = Repository::of(config)?;
     let branch = format!("petrel/{}", request.id);
-    if let Some(known) = repository.find(&branch).await? {
-        return Ok(known);
+    let mut missing = format!(
+        "Petrel does not know where the manifest of {} {} is. Add a [[git.path]] to petrel.toml",
+        object.kind, object.name
+    );
+    for (config, path, values) in find(configs, cluster, &object).await? {
+        let repository = Repository::of(config)?;
+        if let Some(known) = repository.find(&branch).await? {
+            return Ok(known);
+        }
+        let files = match manifest::edit(repository.files(&path).await?, &object, &changes, &values) {
+            Err(why) if why.starts_with(manifest::NOT_SET) => {
+                missing = why;
+                continue;
+            }
+            edited => edited?,
+        };
+        let fields: Vec<String> =
+            changes.iter().map(|change| format!("{} to {}", change.path.join("."), change.new)).collect();
+        let title = format!("{} {}: set {}", object.kind, object.name, fields.join(", "));
+        let text = format!("Applies the change from [this Petrel request]({link}) to the manifests.");
+        repository.commit(&branch, &files, &format!("{title}\n\n{link}")).await?;
+        return repository.open(&branch, &title, &text).await;
     }
-    let files = manifest::edit(repository.files(&path).await?, &object, &changes, &values)?;
-    let fields: Vec<String> =
-        changes.iter().map(|change| format!("{} to {}", change.path.join("."), change.new)).collect();
-    let title = format!("{} {}: set {}", object.kind, object.name, fields.join(", "));
-    let text = format!("Applies the change from [this Petrel request]({link}) to the manifests.");
-    repository.commit(&branch, &files, &format!("{title}\n\n{link}")).await?;
-    repository.open(&branch, &title, &text).await
+    Err(missing)
 }
 
 /// Fails if the token may not read the repository's pull requests.
@@ -41,39 +57,71 @@ pub async fn check(config: &GitConfig) -> Result<(), String> {
     Repository::of(config)?.find("petrel/check").await.map(drop)
 }
 
-/// Reads the state of a pull request again.
-pub async fn look(configs: &[GitConfig], pull: &PullRequest) -> Result<PullRequest, String> {
-    let config = configs.iter().find(|config| config.repository == pull.repository);
+/// Reads the state of a pull request again. Also returns the time of its merge.
+pub async fn look(
+    configs: &[GitConfig],
+    pull: &PullRequest,
+) -> Result<(PullRequest, Option<Timestamp>), String> {
+    // A repository has one `[[git]]` for each branch.
+    let config = configs.iter().find(|config| {
+        config.repository == pull.repository && pull.base.as_ref().is_none_or(|base| *base == config.branch)
+    });
     let config = config.ok_or_else(|| format!("{} is no longer configured", pull.repository))?;
     Repository::of(config)?.look(pull.number).await
 }
 
-/// Returns the repository and the path of an object's manifest, and the configured Helm values.
+/// Returns true if a request has paused Flux, and Flux has not yet fetched the merged commit.
+/// If Flux resumed now, it would apply the old manifests. Returns false if Petrel cannot tell.
+pub async fn is_flux_behind(
+    configs: &[GitConfig],
+    cluster: &Cluster,
+    request: &Request,
+    pull: &PullRequest,
+    merged_at: Timestamp,
+) -> bool {
+    let first = request.plan.steps.first().map(|step| step.shown());
+    let Some(Step::Suspend { owner }) = first else { return false };
+    let Some(source) = gitops::paused_source(cluster, owner).await else { return false };
+    let gets_the_merge = configs.iter().any(|config| {
+        config.repository == pull.repository
+            && pull.base.as_ref().is_none_or(|base| *base == config.branch)
+            && config.is_at(&source.address)
+            && config.has_revision(&source.revision)
+    });
+    gets_the_merge && source.fetched_at.is_some_and(|at| merged_at.duration_since(at) > CLOCK_SKEW)
+}
+
+/// A repository, a path in it, and the configured Helm values.
+type Location<'c> = (&'c GitConfig, String, BTreeMap<String, String>);
+
+/// Returns the locations that can contain an object's manifest.
 /// The configuration takes precedence over the sources that Argo CD and Flux name.
+/// Fails if they follow a revision that a pull request would not change.
 async fn find<'c>(
     configs: &'c [GitConfig],
     cluster: &Cluster,
     object: &ObjectRef,
-) -> Result<(&'c GitConfig, String, BTreeMap<String, String>), String> {
-    let mut named: Vec<(&GitConfig, &GitPath)> = Vec::new();
-    for config in configs {
-        named.extend(config.paths.iter().map(|path| (config, path)));
-    }
+) -> Result<Vec<Location<'c>>, String> {
     let is_its = |path: &GitPath| {
         path.cluster == cluster.name()
             && path.namespace.as_ref().is_none_or(|name| object.namespace.as_ref() == Some(name))
     };
-    named.retain(|(_, path)| is_its(path));
-    if let Some((config, path)) = named.first() {
-        return Ok((config, path.path.clone(), path.values.clone()));
-    }
-    for (address, path) in gitops::sources(cluster, object).await {
-        if let Some(config) = configs.iter().find(|config| config.is_at(&address)) {
-            return Ok((config, path, BTreeMap::new()));
+    let mut found: Vec<Location<'c>> = Vec::new();
+    for config in configs {
+        for path in config.paths.iter().filter(|path| is_its(path)) {
+            found.push((config, path.path.clone(), path.values.clone()));
         }
     }
-    Err(format!(
-        "Petrel does not know where the manifest of {} {} is. Add a [[git.path]] to petrel.toml",
-        object.kind, object.name
-    ))
+    if !found.is_empty() {
+        return Ok(found);
+    }
+    let mut refusal = None;
+    for source in gitops::sources(cluster, object).await {
+        match config::for_revision(configs, &source.address, &source.revision) {
+            Ok(Some(config)) => return Ok(vec![(config, source.path, BTreeMap::new())]),
+            Ok(None) => {}
+            Err(why) => refusal = Some(why),
+        }
+    }
+    refusal.map_or(Ok(found), Err)
 }

@@ -6,6 +6,17 @@ use serde_json::{Map, Value};
 
 /// Fields that identify the items of lists in Kubernetes' own types.
 const KEYS: [&str; 6] = ["name", "containerPort", "mountPath", "devicePath", "ip", "topologyKey"];
+/// The field manager of HorizontalPodAutoscalers.
+const AUTOSCALER: &str = "kube-controller-manager";
+/// Fields that people and Petrel set in the cluster, and manifests rarely do.
+/// Each entry is the parent's JSON pointer and the field's name.
+const SET_LIVE: [(&str, &str); 5] = [
+    ("/metadata", "annotations"),
+    ("/spec", "paused"),
+    ("/spec", "suspend"),
+    ("/spec/syncPolicy/automated", "enabled"),
+    ("/spec/template/metadata/annotations", "kubectl.kubernetes.io/restartedAt"),
+];
 
 /// Returns true if a patch changes a field that one of these managers has set.
 /// Returns `None` if none of them has written to the object.
@@ -14,6 +25,18 @@ pub fn overrides(change: &Value, object: &Value, managers: &[&str]) -> Option<bo
     let ours = entries.filter(|entry| managers.iter().any(|manager| entry["manager"] == *manager));
     let fields = ours.filter_map(|entry| entry["fieldsV1"].as_object());
     fields.map(|fields| differs(change, &owned(object, fields))).reduce(|one, other| one || other)
+}
+
+/// Returns true if a patch changes an existing field that the manifests may set.
+/// A tool loses a field when somebody else changes it, until the tool applies its manifests again.
+pub fn may_override(change: &Value, object: &Value) -> bool {
+    let mut rest = object.clone();
+    for (parent, field) in SET_LIVE {
+        if let Some(Value::Object(fields)) = rest.pointer_mut(parent) {
+            fields.remove(field);
+        }
+    }
+    differs(change, &rest) && overrides(change, object, &[AUTOSCALER]) != Some(true)
 }
 
 /// Returns true if a patch gives another value to a field in `set`.

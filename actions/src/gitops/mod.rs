@@ -10,6 +10,7 @@ use crate::json::items;
 use crate::objects::controller;
 use fields::overrides;
 use futures::future::join_all;
+use jiff::Timestamp;
 use ledger::{ObjectRef, PatchKind, Plan, Step, has_placeholder};
 use owner::{Owner, RevertPrediction, Tool};
 use serde_json::Value;
@@ -79,24 +80,70 @@ pub async fn warn(cluster: &Cluster, plan: &mut Plan) {
     }
 }
 
-/// Returns the repositories and folders from which Argo CD or Flux take the manifest of an object.
-pub async fn sources(cluster: &Cluster, object: &ObjectRef) -> Vec<(String, String)> {
-    let Ok(seen) = cluster.get(object).await else { return Vec::new() };
-    let Some(owner) = Owner::of(&seen) else { return Vec::new() };
-    let Some(found) = owner.source(cluster, object).await else { return Vec::new() };
-    let spec = &found["spec"];
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
-    if owner.tool == Tool::ArgoCd {
-        let several = items(&spec["sources"]);
-        let all = several.chain([&spec["source"]]).filter(|source| source["repoURL"].is_string());
-        return all.map(|source| (text(&source["repoURL"]), text(&source["path"]))).collect();
+/// A place in Git from which Argo CD or Flux take manifests.
+pub struct ManifestSource {
+    pub address: String,
+    /// The branch, tag or commit. Empty if an Application of Argo CD names none.
+    pub revision: String,
+    pub path: String,
+    /// When Flux last fetched a new commit. `None` for Argo CD.
+    pub fetched_at: Option<Timestamp>,
+}
+
+/// Returns the places from which Argo CD or Flux take the manifest of an object.
+pub async fn sources(cluster: &Cluster, object: &ObjectRef) -> Vec<ManifestSource> {
+    let Some(found) = settings(cluster, object).await else { return Vec::new() };
+    if found["kind"] == "Kustomization" || found["kind"] == "HelmRelease" {
+        return flux_source(cluster, &found).await.into_iter().collect();
     }
-    let reference = &spec["sourceRef"];
-    let namespace = reference["namespace"].as_str().or(found["metadata"]["namespace"].as_str());
-    let (kind, name) = (text(&reference["kind"]), text(&reference["name"]));
+    let spec = &found["spec"];
+    let all = items(&spec["sources"]).chain([&spec["source"]]).filter(|source| source["repoURL"].is_string());
+    all.map(|source| ManifestSource {
+        address: text(&source["repoURL"]),
+        revision: text(&source["targetRevision"]),
+        path: text(&source["path"]),
+        fetched_at: None,
+    })
+    .collect()
+}
+
+/// Returns the source that a paused Kustomization or HelmRelease applies when it resumes.
+/// The values of a HelmRelease come from the Kustomization that manages it.
+pub async fn paused_source(cluster: &Cluster, paused: &ObjectRef) -> Option<ManifestSource> {
+    let kustomization = match paused.kind.as_str() {
+        "Kustomization" => cluster.get(paused).await.ok()?,
+        "HelmRelease" => settings(cluster, paused).await?,
+        _ => return None,
+    };
+    flux_source(cluster, &kustomization).await
+}
+
+/// Reads the Application, Kustomization or HelmRelease that manages an object.
+async fn settings(cluster: &Cluster, object: &ObjectRef) -> Option<Value> {
+    let owner = Owner::of(&cluster.get(object).await.ok()?)?;
+    owner.source(cluster, object).await
+}
+
+/// Reads the GitRepository of a Kustomization.
+async fn flux_source(cluster: &Cluster, kustomization: &Value) -> Option<ManifestSource> {
+    let reference = &kustomization["spec"]["sourceRef"];
+    let namespace = reference["namespace"].as_str().or(kustomization["metadata"]["namespace"].as_str());
+    let (kind, name) = (reference["kind"].as_str()?, reference["name"].as_str()?);
     let repository = ObjectRef::new("source.toolkit.fluxcd.io/v1", kind, namespace, name);
-    let repository = cluster.get(&repository).await.unwrap_or_default();
-    vec![(text(&repository["spec"]["url"]), text(&spec["path"]))]
+    let repository = cluster.get(&repository).await.ok()?;
+    // Flux uses the first of these fields that is set, and otherwise the branch `master`.
+    let fields = ["commit", "name", "semver", "tag", "branch"];
+    let mut revisions = fields.into_iter().map(|field| text(&repository["spec"]["ref"][field]));
+    Some(ManifestSource {
+        address: text(&repository["spec"]["url"]),
+        revision: revisions.find(|revision| !revision.is_empty()).unwrap_or_else(|| "master".into()),
+        path: text(&kustomization["spec"]["path"]),
+        fetched_at: text(&repository["status"]["artifact"]["lastUpdateTime"]).parse().ok(),
+    })
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_string()
 }
 
 /// Returns the tool that manages an object, such as `Argo CD (application shop)`.

@@ -1,6 +1,6 @@
 //! Finds the GitOps tool that manages an object, and predicts when it reverts a change.
 
-use super::fields::{differs, overrides};
+use super::fields::{differs, may_override, overrides};
 use crate::cluster::{Cluster, is_dns_subdomain};
 use crate::json::items;
 use jiff::SignedDuration;
@@ -59,7 +59,7 @@ pub struct Owner {
 /// Predicts whether and when a tool reverts a change.
 pub struct RevertPrediction {
     pub warning: String,
-    /// True if the manifests contain another value.
+    /// True if the manifests contain another value, or may contain one.
     pub in_manifests: bool,
     /// Seconds until the tool has reverted the change. `None` if it does not do that automatically.
     pub within_s: Option<u32>,
@@ -139,11 +139,12 @@ impl Owner {
         object: &Value,
         change: &Value,
     ) -> Option<RevertPrediction> {
-        if !self.reverts(object, change) || (source.is_none() && !self.is_certain) {
+        let will = self.reverts(object, change)?;
+        if source.is_none() && !self.is_certain {
             return None;
         }
         let spec = &source.unwrap_or(&Value::Null)["spec"];
-        let ignores = |list: &Value| !self.reverts(object, &without(change, list, object));
+        let ignores = |list: &Value| self.reverts(object, &without(change, list, object)).is_none();
         let (when, within_s) = match self.tool {
             Tool::ArgoCd => {
                 let (policy, is_ignored) = (&spec["syncPolicy"], ignores(&spec["ignoreDifferences"]));
@@ -174,24 +175,26 @@ impl Owner {
                 }
             }
             Tool::Helm => {
-                let warning = format!("the next helm upgrade of release {} will revert this", self.name);
+                let warning = format!("the next helm upgrade of release {} {will} revert this", self.name);
                 return Some(RevertPrediction { warning, in_manifests: true, within_s: None });
             }
         };
         Some(RevertPrediction {
-            warning: format!("{self} will revert this {when}"),
+            warning: format!("{self} {will} revert this {when}"),
             in_manifests: true,
             within_s,
         })
     }
 
-    /// Returns true if the manifests have another value for a changed field, or if that is unknown.
-    pub fn reverts(&self, object: &Value, change: &Value) -> bool {
+    /// Returns `None` if the manifests do not contradict a change, and otherwise the verb for the
+    /// warning: "will", or "may" if the tool does not own the changed field at the moment.
+    pub fn reverts(&self, object: &Value, change: &Value) -> Option<&'static str> {
         let applied = object["metadata"]["annotations"][APPLIED].as_str();
         let applied = applied.filter(|_| self.tool == Tool::ArgoCd);
         match applied.and_then(|text| serde_json::from_str::<Value>(text).ok()) {
-            Some(applied) => differs(change, &applied),
-            None => overrides(change, object, self.tool.managers()).unwrap_or(true),
+            Some(applied) => differs(change, &applied).then_some("will"),
+            None if overrides(change, object, self.tool.managers()).unwrap_or(true) => Some("will"),
+            None => may_override(change, object).then_some("may"),
         }
     }
 }

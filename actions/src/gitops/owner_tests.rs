@@ -143,6 +143,27 @@ fn a_change_that_the_manifests_do_not_contradict_stays() {
 }
 
 #[test]
+fn a_field_that_the_tool_has_lost_may_be_reverted() {
+    let mut object = flux("kustomize", "kustomize-controller");
+    object["metadata"]["managedFields"][0]["fieldsV1"] = json!({"f:spec": {"f:selector": {}}});
+    let restart = |at: &str| json!({"metadata": {"annotations": {"kubectl.kubernetes.io/restartedAt": at}}});
+    object["spec"]["template"] = restart("yesterday");
+    object["spec"]["paused"] = true.into();
+    let may = "Flux (Kustomization apps) may revert this at its next reconciliation";
+    assert_eq!(said(&object, None, scale()).as_deref(), Some(may), "nobody owns the replicas");
+    for spec in [json!({"template": restart("now")}), json!({"paused": false}), json!({"minReadySeconds": 5})]
+    {
+        assert_eq!(said(&object, None, json!({"spec": spec})), None, "{spec}");
+    }
+    for (manager, expected) in [("kubectl", Some(may)), ("kube-controller-manager", None)] {
+        let mut scaled = object.clone();
+        let entry = json!({"manager": manager, "fieldsV1": {"f:spec": {"f:replicas": {}}}});
+        scaled["metadata"]["managedFields"].as_array_mut().unwrap().push(entry);
+        assert_eq!(said(&scaled, None, scale()).as_deref(), expected, "{manager}");
+    }
+}
+
+#[test]
 fn replicas_that_the_tool_ignores_stay() {
     let ignored = |path: Value, options: Value| {
         let mut entry = json!({"group": "apps", "kind": "Deployment"});

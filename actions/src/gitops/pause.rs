@@ -103,25 +103,30 @@ pub async fn to_pause(
     let Some((object, change)) = plan.steps.iter().find_map(change) else { return Ok(None) };
     let seen = cluster.get(object).await.map_err(|error| error.to_string())?;
     let owner = Owner::of(&seen).filter(|owner| {
-        owner.tool != Tool::Helm && controller(&seen).is_none() && owner.reverts(&seen, change)
+        owner.tool != Tool::Helm && controller(&seen).is_none() && owner.reverts(&seen, change).is_some()
     });
     let Some(owner) = owner else { return Ok(None) };
+    let would = if owner.reverts(&seen, change) == Some("may") { "may" } else { "would" };
     let Some(source) = owner.source(cluster, object).await else {
         return match owner.is_certain {
             true => Err(format!(
-                "{owner} would revert this, and Petrel cannot pause it: its settings are in another cluster, \
-                 or Petrel may not read them"
+                "{owner} {would} revert this, and Petrel cannot pause it: its settings are in another \
+                 cluster, or Petrel may not read them"
             )),
             false => Ok(None),
         };
     };
+    // The tool ignores the changed fields.
+    if owner.outlook(Some(&source), &seen, change).is_none() {
+        return Ok(None);
+    }
     let found = ObjectRef::of(&source);
     // The tool does not sync automatically, so nothing reverts the change.
     if PauseRecord::of(&source).by.is_empty() && !is_active(&source, &found.kind) {
         return Ok(None);
     }
     if let Some(body) = pause(&source, &found.kind, request)? {
-        let refused = |error| format!("{owner} would revert this, and cannot be paused: {error}");
+        let refused = |error| format!("{owner} {would} revert this, and cannot be paused: {error}");
         cluster.patch(&found, PatchKind::Merge, &body, true).await.map_err(refused)?;
         let spec = json!({"spec": body["spec"]});
         // An ApplicationSet would resume its Applications, unless it ignores this field.
@@ -134,7 +139,7 @@ pub async fn to_pause(
             && let Some(outlook) = outlook(cluster, &found, &spec).await
         {
             return Err(format!(
-                "{owner} would revert this, and a pause would not last: {}",
+                "{owner} {would} revert this, and a pause would not last: {}",
                 outlook.warning
             ));
         }

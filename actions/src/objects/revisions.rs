@@ -1,10 +1,12 @@
 //! Reads the earlier pod templates of a workload.
 //! Kubernetes stores them as ReplicaSets, or as ControllerRevisions for other workloads.
 
+use super::diff::STEP_ANNOTATION;
 use super::pods::{controller, text};
 use super::selector::Selector;
 use crate::cluster::{Cluster, ClusterError};
 use jiff::Timestamp;
+use ledger::RequestId;
 use serde_json::Value;
 
 /// A label that the Deployment controller adds to pods, but not to the template of the Deployment.
@@ -25,6 +27,9 @@ pub struct PodRevision {
     /// The first number that Kubernetes gave this revision.
     /// A revision gets a new number when its Deployment returns to it.
     pub first: u64,
+    /// The request that last changed the Deployment while this revision was current, unless that
+    /// change was an undo. Always `None` except for Deployments.
+    pub request: Option<RequestId>,
 }
 
 /// Returns the revisions of a workload, oldest first.
@@ -48,7 +53,11 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
                 object["revision"].as_u64()?
             };
             let earlier = object["metadata"]["annotations"][EARLIER_NUMBERS].as_str();
+            // The current ReplicaSet gets a copy of its Deployment's annotations.
+            let step = object["metadata"]["annotations"][STEP_ANNOTATION].as_str();
+            let step = step.filter(|step| is_deployment && step.contains("/act/"));
             Some(PodRevision {
+                request: step.and_then(|step| step.split('/').next()?.parse().ok()),
                 number,
                 template: canonical(if is_deployment {
                     &object["spec"]["template"]

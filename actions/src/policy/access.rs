@@ -108,7 +108,9 @@ impl Policy {
             now,
             zone: self.zone,
         };
-        match self.first_match(word, None, &mut Evaluation::new(&variables, &self.env)) {
+        // These rules cannot ask for approval, so none of them is uncertain.
+        let (matched, _) = self.first_match(word, None, &mut Evaluation::new(&variables, &self.env));
+        match matched {
             Some(Rule { then: Then::Refuse { message }, name, when, .. }) => {
                 let reason = message.clone().unwrap_or_else(|| format!("The rule \"{name}\" refuses this."));
                 let by_namespace = when.as_ref().is_some_and(|when| when.text.contains("target.namespace"));

@@ -104,6 +104,18 @@ impl Policy {
         Who { person, groups }
     }
 
+    /// Returns the groups that a person has only from the identity provider.
+    pub(crate) fn oidc_groups_of(&self, who: &Who) -> Vec<String> {
+        let in_file = self.person(&who.person).map(|who| who.groups).unwrap_or_default();
+        who.groups.iter().filter(|group| !in_file.contains(group)).cloned().collect()
+    }
+
+    /// Returns true if a person no longer has one of these groups from the identity provider.
+    /// A new decision would then skip the freezes, caps and rules that restrict this group.
+    pub(crate) fn has_lost_any(&self, who: &Who, given: &[String]) -> bool {
+        given.iter().any(|group| self.oidc_groups.contains(group) && !who.groups.contains(group))
+    }
+
     /// Returns a person or machine by name, or `None` if the policy file does not contain it.
     pub fn person(&self, person: &Person) -> Option<Who> {
         let member = self.members.iter().find(|member| member.person == *person)?;

@@ -3,13 +3,14 @@
 //!
 //! If a condition cannot be evaluated, the stricter outcome applies.
 //! A freeze, a cap or a refusing rule then counts as matching.
-//! A rule that allows or asks for approval then does not match.
+//! A rule that allows then does not match.
+//! A rule that asks for approval then applies in addition to the first matching rule.
 
 use super::compiled::{Policy, is_internal};
 use super::evaluate::Evaluation;
 use super::freeze::InForce;
 use super::rule::{BREAK_GLASS, Cap, Limit, QUERY, Rule, Then};
-use super::types::{Access, Explained, Facts, RequestFacts, Scope, Who};
+use super::types::{Access, Explained, Facts, RequestFacts, Who};
 use super::vocabulary::{ChangeVariables, Variables};
 use jiff::Timestamp;
 use ledger::{
@@ -76,9 +77,39 @@ impl Policy {
         }
         let with_person = asked.ask.with_person.as_deref().or(facts.plan.blast.with_person.as_deref());
         match self.first_match(key(asked.ask), with_person, evaluation) {
-            Some(rule) => self.apply(rule, asked, evaluation),
-            None => unmatched(asked, with_person, evaluation),
+            (None, _) => unmatched(asked, with_person, evaluation),
+            (Some(rule), uncertain) => self.strictest(rule, &uncertain, asked, evaluation),
         }
+    }
+
+    /// Returns a decision that is at least as strict as the matching rule and each uncertain rule.
+    fn strictest(
+        &self,
+        matched: &Rule,
+        uncertain: &[&Rule],
+        asked: &RequestFacts<'_>,
+        evaluation: &mut Evaluation<'_>,
+    ) -> Decision {
+        let Some(first) = uncertain.first() else {
+            return self.apply(matched, asked, evaluation);
+        };
+        let mut decisions = Vec::new();
+        for rule in std::iter::once(matched).chain(uncertain.iter().copied()) {
+            match self.apply(rule, asked, evaluation) {
+                refusal @ Decision::Refuse { .. } => return refusal,
+                decision => decisions.push(decision),
+            }
+        }
+        let strictest = decisions.iter().find(|one| decisions.iter().all(|other| self.is_enough(one, other)));
+        strictest.cloned().unwrap_or_else(|| {
+            let rule = first.name.clone();
+            evaluation.note("the rules that may apply need different approvals: refused".to_string());
+            let reason = format!(
+                "The condition of the rule \"{rule}\" cannot be evaluated, and the rules that may apply need \
+                 different approvals. Name one object at a time, or fix the condition in the policy file."
+            );
+            Decision::Refuse { rule, reason }
+        })
     }
 
     /// Returns a refusal that does not depend on the rules for changes.
@@ -88,7 +119,7 @@ impl Policy {
         asked: &RequestFacts<'_>,
         evaluation: &mut Evaluation<'_>,
     ) -> Option<Decision> {
-        let target = Access::describe(&asked.ask.target).scope;
+        let target = Access::describe(&asked.ask.target);
         if let Some((rule, reason)) = self.unreadable(asked, &target) {
             evaluation.note(format!("rule \"{rule}\": refuses describe, which is needed to see the plan"));
             return Some(Decision::Refuse { rule, reason });
@@ -111,16 +142,15 @@ impl Policy {
         self.capped(asked, evaluation)
     }
 
-    /// Returns the rule and the reason if the requester may not `describe` the objects in `scope`.
+    /// Returns the rule and the reason if the requester may not run a query on some objects.
     /// The plan, its diff and planning errors would reveal these objects (G13).
     /// Returns `None` for Petrel's own requests, because no person reads the answers.
-    pub(crate) fn unreadable(&self, asked: &RequestFacts<'_>, scope: &Scope) -> Option<(String, String)> {
+    pub(crate) fn unreadable(&self, asked: &RequestFacts<'_>, access: &Access) -> Option<(String, String)> {
         let RequestFacts { who, ask, cluster_labels, now, .. } = asked;
         if is_internal(&ask.actor) {
             return None;
         }
-        let access = Access { scope: scope.clone(), ..Access::describe(&ask.target) };
-        let (rule, reason) = self.refusal(QUERY, who, &access, cluster_labels, *now)?;
+        let (rule, reason) = self.refusal(QUERY, who, access, cluster_labels, *now)?;
         Some((rule, format!("To change this object, you need permission to describe it. {reason}")))
     }
 
@@ -165,7 +195,7 @@ impl Policy {
         None
     }
 
-    /// Returns the concurrency caps that apply to this request.
+    /// Returns the concurrency caps that apply to the target or to any object of the plan.
     /// The transaction that stores the request checks them again, because counts can be outdated.
     pub fn concurrency_limits(&self, facts: Facts<'_>) -> Vec<ConcurrencyLimit> {
         let key = key(facts.asked.ask);
@@ -174,8 +204,13 @@ impl Policy {
         if caps.is_empty() {
             return Vec::new();
         }
-        let mut evaluation = self.evaluation(&facts.asked, Some(facts.plan));
-        let caps = caps.into_iter().filter(|(cap, _)| evaluation.restricts(cap.when.as_ref(), "", ""));
+        let asks = facts.each_and_target();
+        let applies = |cap: &Cap, ask: &Ask| {
+            let asked = RequestFacts { ask, ..facts.asked };
+            let mut evaluation = self.evaluation(&asked, Some(facts.plan));
+            evaluation.restricts(cap.when.as_ref(), "", "")
+        };
+        let caps = caps.into_iter().filter(|(cap, _)| asks.iter().any(|ask| applies(cap, ask)));
         caps.map(|(cap, at_once)| ConcurrencyLimit { cap: cap.name.clone(), each: cap.each, at_once })
             .collect()
     }
@@ -184,7 +219,7 @@ impl Policy {
     /// Fails if a freeze lasts longer than the approval.
     pub fn start(&self, facts: Facts<'_>) -> Result<Start, Refusal> {
         if self.is_freeze_time(facts.asked.now) {
-            for ask in facts.each() {
+            for ask in facts.each_and_target() {
                 let asked = RequestFacts { ask: &ask, ..facts.asked };
                 if let Some(in_force) = self.frozen(&asked, &mut self.evaluation(&asked, Some(facts.plan))) {
                     return in_force.wait(asked.now, ask.not_before.is_some()).map(Start::After);
@@ -199,7 +234,12 @@ impl Policy {
         if !facts.asked.is_planned() {
             return None;
         }
-        let in_force = self.frozen(&facts.asked, &mut self.evaluation(&facts.asked, Some(facts.plan)))?;
+        let asks = facts.each_and_target();
+        let in_force = asks.iter().find_map(|ask| {
+            let asked = RequestFacts { ask, ..facts.asked };
+            let mut evaluation = self.evaluation(&asked, Some(facts.plan));
+            self.frozen(&asked, &mut evaluation)
+        })?;
         let (name, end) = (&in_force.freeze.name, in_force.end());
         let ends_in_time = in_force.ends_at().is_some_and(|at| at < approval_ends(facts.asked.starts()));
         let effect = if ends_in_time { "the change will start late" } else { "nothing will run" };
@@ -257,15 +297,17 @@ impl Policy {
         Evaluation::new(&variables, &self.env)
     }
 
-    /// Returns the first matching rule.
+    /// Returns the first matching rule, and the uncertain rules above it.
+    /// A rule is uncertain if it asks for approval and its condition cannot be evaluated.
     /// If a person must approve, ignores rules that allow without approval.
     pub(super) fn first_match(
         &self,
         key: &str,
         with_person: Option<&str>,
         evaluation: &mut Evaluation<'_>,
-    ) -> Option<&Rule> {
-        self.rules.iter().find(|rule| {
+    ) -> (Option<&Rule>, Vec<&Rule>) {
+        let mut uncertain = Vec::new();
+        let matched = self.rules.iter().find(|&rule| {
             let name = &rule.name;
             if !rule.actions.contains(key) {
                 evaluation.note(format!("rule \"{name}\": does not apply to {key}"));
@@ -280,9 +322,17 @@ impl Policy {
                 Then::Refuse { .. } | Then::PullRequest => {
                     evaluation.restricts(rule.when.as_ref(), &subject, "matched")
                 }
-                Then::Allow | Then::Approve(_) => evaluation.permits(rule.when.as_ref(), &subject),
+                Then::Allow => evaluation.permits(rule.when.as_ref(), &subject),
+                Then::Approve(_) => {
+                    let matches = evaluation.needs_approval(rule.when.as_ref(), &subject);
+                    if matches.is_none() {
+                        uncertain.push(rule);
+                    }
+                    matches == Some(true)
+                }
             }
-        })
+        });
+        (matched, uncertain)
     }
 
     fn apply(&self, rule: &Rule, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Decision {

@@ -40,23 +40,28 @@ impl<'v> Evaluation<'v> {
     /// After planning, an error counts as true.
     pub fn restricts(&mut self, when: Option<&Condition>, subject: &str, verb: &str) -> bool {
         if self.is_complete {
-            self.holds(when, subject, verb, (verb, true))
+            self.holds(when, subject, verb, verb).unwrap_or(true)
         } else {
             self.known(when, subject, verb) == Some(true)
         }
     }
 
-    /// Returns true if the condition of an allowing or approving rule is true.
+    /// Returns true if the condition of an allowing rule is true.
     /// An error counts as false.
     pub fn permits(&mut self, when: Option<&Condition>, subject: &str) -> bool {
-        self.holds(when, subject, "matched", ("skipped", false))
+        self.holds(when, subject, "matched", "skipped").unwrap_or(false)
     }
 
-    fn holds(&mut self, when: Option<&Condition>, subject: &str, verb: &str, failed: (&str, bool)) -> bool {
+    /// Evaluates the condition of a rule that asks for approval. Returns `None` after an error.
+    pub fn needs_approval(&mut self, when: Option<&Condition>, subject: &str) -> Option<bool> {
+        self.holds(when, subject, "matched", "applies unless a later rule is stricter")
+    }
+
+    fn holds(&mut self, when: Option<&Condition>, subject: &str, verb: &str, failed: &str) -> Option<bool> {
         let (text, answer) = match holds(when, &self.context) {
-            Ok(true) => (verb.to_string(), true),
-            Ok(false) => ("condition is false".to_string(), false),
-            Err(why) => (format!("{}, because its condition cannot be evaluated: {why}", failed.0), failed.1),
+            Ok(true) => (verb.to_string(), Some(true)),
+            Ok(false) => ("condition is false".to_string(), Some(false)),
+            Err(why) => (format!("{failed}, because its condition cannot be evaluated: {why}"), None),
         };
         self.note(format!("{subject}: {text}{}", quoted(when)));
         answer

@@ -65,6 +65,17 @@ impl Facts<'_> {
         }
         targets.into_iter().map(|target| Ask { target, ..(*ask).clone() }).collect()
     }
+
+    /// Like [`Facts::each`], with the target of the command too, such as a Helm release.
+    /// The gate checks freezes and caps for that target before planning, so the start must too.
+    /// The Namespace of `apply` does not count: it is only the default for the objects of the file.
+    pub(super) fn each_and_target(&self) -> Vec<Ask> {
+        let (mut asks, ask) = (self.each(), self.asked.ask);
+        if ask.target.kind != "Namespace" && !asks.contains(ask) {
+            asks.push(ask.clone());
+        }
+        asks
+    }
 }
 
 /// A decision with its explanation, for `policy explain` and the details of a card.

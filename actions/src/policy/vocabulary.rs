@@ -80,6 +80,25 @@ pub(super) struct ChangeVariables<'v> {
     pub maintenance: Option<bool>,
 }
 
+impl<'v> ChangeVariables<'v> {
+    /// Returns the variable `params`. For `scale -3`, `replicas` is the resulting number, because a
+    /// rule such as `params.replicas == 0` must not depend on how people write the change.
+    /// Returns `None` while this number is unknown.
+    fn parameters(&self, action: &str) -> Option<Boxed<'v>> {
+        let change = self.parameters["replicas"].as_str().and_then(|change| change.parse::<i64>().ok());
+        let Some(change) = change.filter(|_| action == "scale") else {
+            return Some(json(self.parameters, 0));
+        };
+        let blast = &self.plan?.blast;
+        let replicas = i64::from(blast.of) + change.signum() * i64::from(blast.pods);
+        let fields = self.parameters.as_object()?.iter().map(|(name, value)| match name.as_str() {
+            "replicas" => ("replicas", number(replicas)),
+            name => (name, json(value, 1)),
+        });
+        Some(record(fields))
+    }
+}
+
 impl<'v> Variables<'v> {
     /// Creates the CEL context in which conditions are evaluated.
     pub fn bind(&self, env: &Arc<Env>) -> Context<'v, 'v> {
@@ -90,7 +109,9 @@ impl<'v> Variables<'v> {
             actor.extend([("id", text(change.actor.as_str())), ("kind", text(change.actor.kind()))]);
             let target = change.target;
             let scope = Scope::of_object(&target.kind, target.namespace.as_deref(), &target.name);
-            context.add_variable_as_val("params", json(change.parameters, 0));
+            if let Some(parameters) = change.parameters(self.action) {
+                context.add_variable_as_val("params", parameters);
+            }
             context.add_variable_as_val("why", text(change.why));
             context.add_variable_as_val("ticket", text(change.ticket));
             if let Some(maintenance) = change.maintenance {

@@ -210,18 +210,19 @@ fn fields(kind: &str, object: &Value, printed: &Table, now: Timestamp) -> Vec<(S
     fields
 }
 
-/// Describes the rollout of a Deployment that still has old pods. These count as ready, and so can
-/// hide a release that crashes.
+/// Describes the rollout of a Deployment that is stuck or still has old pods. These count as ready,
+/// and so can hide a release that crashes.
 fn unfinished_rollout(deployment: &Value) -> Option<String> {
     let status = &deployment["status"];
     let count = |field: &str| status[field].as_u64().unwrap_or(0);
     let (all, new) = (count("replicas"), count("updatedReplicas"));
-    if new >= all {
+    let is_stuck = items(&status["conditions"]).any(|one| one["reason"] == "ProgressDeadlineExceeded");
+    if new >= all && !is_stuck {
         return None;
     }
     let state = if deployment["spec"]["paused"] == true {
         "paused"
-    } else if items(&status["conditions"]).any(|one| one["reason"] == "ProgressDeadlineExceeded") {
+    } else if is_stuck {
         "stuck"
     } else {
         "in progress"
@@ -232,7 +233,7 @@ fn unfinished_rollout(deployment: &Value) -> Option<String> {
         1 => ", 1 pod is not ready".into(),
         many => format!(", {many} pods are not ready"),
     };
-    Some(format!("rollout {state}: {new} new and {} old{not_ready}", all - new))
+    Some(format!("rollout {state}: {new} new and {} old{not_ready}", all.saturating_sub(new)))
 }
 
 /// Returns the reason and the message of a state, such as `CrashLoopBackOff: back-off 5m0s`.

@@ -281,7 +281,9 @@ impl<'a> VariableScope<'a> {
 
     /// Fails if the policy does not allow the requester to `describe` this object.
     pub fn may_read(&self, kind: &str, namespace: Option<&str>, name: &str) -> Result<()> {
-        (self.context.may_read)(&policy::Scope::of_object(kind, namespace, name)).map_err(PlanError::Invalid)
+        let scope = policy::Scope::of_object(kind, namespace, name);
+        let access = policy::Access { scope, ..policy::Access::describe(self.context.target) };
+        (self.context.may_read)(&access).map_err(PlanError::Invalid)
     }
 
     /// Returns a reference to an object of this kind, without uid.

@@ -10,8 +10,11 @@ use crate::runner::effect::{Intent, StepOutcome};
 use crate::runner::hold::{Exit, Result};
 use crate::runner::{effect, messages};
 use jiff::Timestamp;
-use ledger::{Asks, Ended, Flow, GivenChoice, Phase, RunChoice, Step, StepRecord, StepState, UndoWhen};
+use ledger::{
+    Asks, Ended, Flow, GivenChoice, Item, ObjectRef, Phase, RunChoice, Step, StepRecord, StepState, UndoWhen,
+};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 impl Attempt<'_> {
@@ -25,7 +28,9 @@ impl Attempt<'_> {
             let taken = match record.as_ref().map(|record| record.state) {
                 Some(StepState::Done | StepState::Skipped) => continue,
                 // The state is `Intended` if a worker crashed while it skipped the step.
-                None | Some(StepState::Intended) if item_failed(&plan.flow, &self.records, index) => {
+                None | Some(StepState::Intended)
+                    if item_failed(&plan.steps, &plan.flow, &self.records, index) =>
+                {
                     self.end_untried(index, StepState::Skipped, "an earlier step of this item failed")
                         .await?;
                     continue;
@@ -133,7 +138,7 @@ impl Attempt<'_> {
     /// Before the first change of the run, each attempt also checks the plan.
     async fn first(&mut self, index: u32, step: &Step) -> Result<StepResult> {
         let give_up = Instant::now() + self.patience();
-        let is_first = !self.has_tried_a_change(index) && (index == 0 || step.is_change());
+        let is_first = !self.has_tried_a_change(Some(index)) && (index == 0 || step.is_change());
         let mut intended = false;
         let mut pace = pace();
         loop {
@@ -236,10 +241,60 @@ fn unusable(step: &Step, seen: Option<&Value>) -> Option<String> {
 }
 
 /// Returns true if a step must not run, because an earlier step has failed for each of its items.
-pub(super) fn item_failed(flow: &Flow, records: &[StepRecord], index: u32) -> bool {
+pub(super) fn item_failed(steps: &[Step], flow: &Flow, records: &[StepRecord], index: u32) -> bool {
     let mut items = flow.items.iter().filter(|item| item.steps.contains(&index)).peekable();
-    items.peek().is_some()
-        && items.all(|item| item.steps.iter().any(|step| *step < index && has_failed(records, *step)))
+    items.peek().is_some() && items.all(|item| has_ended(steps, flow, records, item, index))
+}
+
+/// Returns true if the drain at `index` must leave out a node, because all items that drain this
+/// node have ended. [`item_failed`] then skips the later steps of these items.
+pub(super) fn is_left_out(
+    steps: &[Step],
+    flow: &Flow,
+    records: &[StepRecord],
+    index: u32,
+    node: &ObjectRef,
+) -> bool {
+    // An item has no cordon step if its node was cordoned already.
+    let has_node = |item: &Item| {
+        item.name == node.name || item.steps.iter().any(|step| *step < index && cordons(steps, *step, node))
+    };
+    let mut items = flow.items.iter().filter(|item| item.steps.contains(&index) && has_node(item)).peekable();
+    items.peek().is_some() && items.all(|item| has_ended(steps, flow, records, item, index))
+}
+
+/// Returns true if an item takes no part in the step `index` and in all later steps. An item ends
+/// after a failed step, and at a drain whose cordon a person has skipped.
+fn has_ended(steps: &[Step], flow: &Flow, records: &[StepRecord], item: &Item, index: u32) -> bool {
+    let misses_cordon = |drain: u32| {
+        let Some(Step::Drain { nodes, .. }) = steps.get(drain as usize) else { return false };
+        let mut skipped = item.steps.iter().filter(|step| **step < drain && was_skipped(records, **step));
+        skipped.any(|step| nodes.iter().any(|node| cordons(steps, *step, node)))
+            && only_draining_items_follow(steps, flow, drain)
+    };
+    item.steps.iter().any(|step| *step < index && has_failed(records, *step))
+        || item.steps.iter().any(|step| *step <= index && misses_cordon(*step))
+}
+
+/// Returns true if each change after a drain belongs to an item that has a drain. Any other change
+/// could rely on all nodes being empty. The drain must then fail instead of leaving out a node.
+fn only_draining_items_follow(steps: &[Step], flow: &Flow, drain: u32) -> bool {
+    let is_drain = |step: &u32| matches!(steps.get(*step as usize), Some(Step::Drain { .. }));
+    let items = flow.items.iter().filter(|item| item.steps.iter().any(is_drain));
+    let own: BTreeSet<u32> = items.flat_map(|item| item.steps.iter().copied()).collect();
+    (0u32..).zip(steps).all(|(index, step)| index <= drain || !step.is_change() || own.contains(&index))
+}
+
+/// Returns true if the step `index` cordons this node.
+fn cordons(steps: &[Step], index: u32, node: &ObjectRef) -> bool {
+    let Some(Step::Patch { object, body, .. }) = steps.get(index as usize) else { return false };
+    object.kind == node.kind && object.name == node.name && body["spec"]["unschedulable"] == true
+}
+
+fn was_skipped(records: &[StepRecord], index: u32) -> bool {
+    records
+        .iter()
+        .any(|record| (record.phase, record.index, record.state) == (Phase::Act, index, StepState::Skipped))
 }
 
 /// Returns true if the run continues although this step of an item failed.
@@ -265,7 +320,8 @@ fn has_failed(records: &[StepRecord], index: u32) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::Item;
+    use ledger::PatchKind;
+    use serde_json::json;
 
     fn record(index: u32, state: StepState) -> StepRecord {
         StepRecord {
@@ -288,11 +344,39 @@ mod tests {
     #[test]
     fn later_steps_of_a_failed_item_do_not_run_and_others_do() {
         let records = [record(0, StepState::Done), record(1, StepState::Failed), record(2, StepState::Done)];
-        let skipped: Vec<u32> = (0..6).filter(|index| item_failed(&flow(1), &records, *index)).collect();
+        let skipped: Vec<u32> = (0..6).filter(|index| item_failed(&[], &flow(1), &records, *index)).collect();
         assert_eq!(skipped, [4]);
         let mut shared = flow(1);
         shared.items[0].steps.push(4);
-        assert!(!item_failed(&shared, &records, 4), "another item needs this step");
+        assert!(!item_failed(&[], &shared, &records, 4), "another item needs this step");
+    }
+
+    #[test]
+    fn a_drain_leaves_out_a_node_without_a_cordon_and_later_steps_spare_it() {
+        let nodes = ["a", "b"].map(|name| ObjectRef::new("v1", "Node", None, name));
+        let cordon = |node: &ObjectRef| Step::Patch {
+            object: node.clone(),
+            kind: PatchKind::Merge,
+            body: json!({"spec": {"unschedulable": true}}),
+        };
+        let delete = |node: &ObjectRef| Step::Delete { object: node.clone(), grace_period_seconds: None };
+        let drain = Step::Drain { nodes: nodes.to_vec(), within_s: 60 };
+        let mut steps =
+            vec![cordon(&nodes[0]), cordon(&nodes[1]), drain, delete(&nodes[0]), delete(&nodes[1])];
+        let item = |index: u32| Item { name: format!("machine-{index}"), steps: vec![index, 2, index + 3] };
+        let flow = Flow { items: vec![item(0), item(1)], ..Flow::default() };
+        let outcome = |steps: &[Step], state: StepState| {
+            let records = [record(0, state), record(1, StepState::Done)];
+            let left_out = nodes.each_ref().map(|node| is_left_out(steps, &flow, &records, 2, node));
+            (left_out, [2, 3, 4].map(|index| item_failed(steps, &flow, &records, index)))
+        };
+        let as_planned = ([false; 2], [false; 3]);
+        assert_eq!(outcome(&steps, StepState::Done), as_planned);
+        for state in [StepState::Failed, StepState::Unknown, StepState::Skipped] {
+            assert_eq!(outcome(&steps, state), ([true, false], [false, true, false]), "{state:?}");
+        }
+        steps.push(delete(&nodes[0]));
+        assert_eq!(outcome(&steps, StepState::Skipped), as_planned, "the last step relies on the drain");
     }
 
     #[test]

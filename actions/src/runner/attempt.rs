@@ -193,6 +193,7 @@ impl<'a> Attempt<'a> {
                 }
                 VerifyOutcome::Holds => return self.verified().await,
                 VerifyOutcome::Fails(because) => because,
+                VerifyOutcome::Unknown(why) => return Ok(Exit::Ended(Ended::Unknown(why))),
                 VerifyOutcome::Reverted(tool) if self.plan().undoable(&self.records).len() <= 1 => {
                     return Ok(Exit::Ended(Ended::Failed(messages::reverted(tool))));
                 }
@@ -241,8 +242,14 @@ impl<'a> Attempt<'a> {
     /// A change that must not stay also outlasts brief refusals, such as during a token rotation.
     pub fn may_retry(&self, error: &ClusterError, began: Instant) -> bool {
         let is_refusal = matches!(error, ClusterError::Forbidden { .. } | ClusterError::Invalid { .. });
+        // Count the time of earlier workers too, so that restarts do not delay the call for help.
+        let open =
+            self.records.iter().find(|one| (one.phase, one.state) == (Phase::Undo, StepState::Intended));
+        let stored =
+            open.and_then(|one| Duration::try_from(Timestamp::now().duration_since(one.intended_at)).ok());
+        let waited = began.elapsed().max(stored.unwrap_or_default());
         is_transient(error)
-            || is_refusal && self.must_undo() && began.elapsed() < self.runner.config.retry_refused_undo
+            || is_refusal && self.must_undo() && waited < self.runner.config.retry_refused_undo
     }
 
     pub fn record(&self, phase: Phase, index: u32) -> Option<&StepRecord> {
@@ -256,12 +263,15 @@ impl<'a> Attempt<'a> {
         identity::cluster_for(&self.request().ask.person, &self.runner.policy.current(), &self.cluster)
     }
 
-    /// Returns true if another step of this run has tried to change something.
-    pub fn has_tried_a_change(&self, except: u32) -> bool {
+    /// Returns true if a step of this run, other than `except`, has tried to change something.
+    pub fn has_tried_a_change(&self, except: Option<u32>) -> bool {
         self.records.iter().any(|record| {
+            // A step without an intent failed before the checks for the first change (G2, G3).
+            let has_intent = record.intent.as_object().is_some_and(|intent| !intent.is_empty());
             record.phase == Phase::Act
-                && record.index != except
+                && Some(record.index) != except
                 && record.state != StepState::Skipped
+                && (record.state != StepState::Failed || has_intent)
                 && self.plan().steps.get(record.index as usize).is_some_and(Step::is_change)
         })
     }
@@ -269,19 +279,35 @@ impl<'a> Attempt<'a> {
     /// Reads the step's object. Waits while the cluster does not respond.
     pub async fn read(&self, step: &Step) -> Result<ObjectState> {
         let Some(object) = step.object() else { return Ok(ObjectState::Missing) };
-        let (began, mut pace) = (Instant::now(), pace());
-        loop {
+        let (began, mut pace, mut has_waited) = (Instant::now(), pace(), false);
+        let state = loop {
             self.hold.go_on()?;
             match self.cluster.get(object).await {
-                Ok(seen) => return Ok(ObjectState::Object(seen)),
-                Err(ClusterError::NotFound { .. }) => return Ok(ObjectState::Missing),
+                Ok(seen) => break ObjectState::Object(seen),
+                Err(ClusterError::NotFound { .. }) => break ObjectState::Missing,
                 Err(error) if self.may_retry(&error, began) && began.elapsed() < self.patience() => {
-                    tracing::warn!(%error, "waiting for the cluster");
+                    if std::mem::replace(&mut has_waited, true) {
+                        tracing::debug!(%error, "still waiting for the cluster");
+                    } else if self.must_undo() {
+                        self.report_late_undo(&error).await?;
+                    } else {
+                        tracing::warn!(%error, "waiting for the cluster");
+                    }
                     self.hold.pause(pace.next()).await?;
                 }
-                Err(error) => return Ok(ObjectState::Unreadable(error.to_string())),
+                Err(error) => break ObjectState::Unreadable(error.to_string()),
             }
+        };
+        if has_waited && self.must_undo() {
+            self.show_progress("").await?;
         }
+        Ok(state)
+    }
+
+    /// Says in the log and on the card that an undo failed, and that Petrel tries again.
+    pub async fn report_late_undo(&self, error: &ClusterError) -> Result<()> {
+        tracing::warn!(%error, "cannot undo a change yet; trying again");
+        self.show_progress(&format!("Not undone yet. Trying again: {error}")).await
     }
 
     /// Stores the intent of a step, and returns the stored time.

@@ -11,6 +11,8 @@ pub(super) enum VerifyOutcome {
     Holds,
     /// The change did not help, for this reason.
     Fails(String),
+    /// Nobody can find out whether the change helped, for this reason.
+    Unknown(String),
     /// This tool, such as Argo CD, has overwritten the change.
     Reverted(&'static str),
     /// This person cancelled the run.

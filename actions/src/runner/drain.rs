@@ -30,7 +30,14 @@ impl Attempt<'_> {
         let (mut first, mut is_first) = (BTreeSet::new(), true);
         let must_stop = || self.hold.go_on().is_err() || self.hold.cancelled().is_some();
         loop {
-            let found = evict(cluster, nodes, &mut first, is_first, &must_stop).await;
+            let found = match schedulable(cluster, nodes, &must_stop).await {
+                Ok(None) => evict(cluster, nodes, &mut first, is_first, &must_stop).await,
+                // Evicted pods could return to the node, and be evicted again and again.
+                Ok(Some(name)) => {
+                    return Ok(StepResult::Failed(format!("node {name} is no longer cordoned")));
+                }
+                Err(error) => Err(error),
+            };
             self.hold.go_on()?;
             if let Some(by) = self.hold.cancelled() {
                 return Ok(StepResult::Cancelled(by));
@@ -56,6 +63,26 @@ impl Attempt<'_> {
             self.hold.pause(pace.next()).await?;
         }
     }
+}
+
+/// Returns the name of the first node that accepts new pods.
+/// Stops early if `must_stop` returns true.
+async fn schedulable(
+    cluster: &Cluster,
+    nodes: &[ObjectRef],
+    must_stop: &(dyn Fn() -> bool + Sync),
+) -> Result<Option<String>, ClusterError> {
+    for node in nodes {
+        if must_stop() {
+            break;
+        }
+        match cluster.get(node).await {
+            Ok(seen) if seen["spec"]["unschedulable"] != true => return Ok(Some(node.name.clone())),
+            Ok(_) | Err(ClusterError::NotFound { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(None)
 }
 
 /// Evicts the pods that disruption budgets allow to evict now.

@@ -101,6 +101,9 @@ pub(super) struct StepOutcome {
     /// Petrel can then see later whether others have changed it.
     #[serde(skip_serializing_if = "std::ops::Not::not", default)]
     pub is_visible: bool,
+    /// True if the object had other values than the step wrote when Petrel read it back.
+    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
+    pub is_overwritten: bool,
 }
 
 impl StepOutcome {
@@ -128,6 +131,14 @@ impl StepOutcome {
                 .map(str::to_string),
             ..StepOutcome::default()
         }
+    }
+
+    /// Like [`StepOutcome::done`], but `seen` was read some time after the change, for example
+    /// after a crash. Without a generation, only the values show later changes by others (G7).
+    pub fn read_back(step: &Step, intent: &Intent, seen: Option<&Value>, at: Timestamp) -> StepOutcome {
+        let is_overwritten = matches!(step, Step::Patch { .. })
+            && seen.is_some_and(|seen| generation(seen).is_none() && !has_values(step, seen));
+        StepOutcome { is_overwritten, ..StepOutcome::done(intent, seen, at) }
     }
 
     /// Returns the outcome of a step that did not succeed.
@@ -373,6 +384,7 @@ fn spec(seen: &Value) -> Option<String> {
 pub(super) fn unchanged_since(outcome: &StepOutcome, key: &str, seen: Option<&Value>) -> bool {
     seen.is_some_and(|seen| {
         has_key(seen, key)
+            && !outcome.is_overwritten
             && outcome.uid.as_deref() == uid(seen)
             && outcome.generation == generation(seen)
             // Outcomes from earlier builds have no hash.

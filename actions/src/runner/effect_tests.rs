@@ -280,6 +280,24 @@ fn the_version_tells_whether_anybody_changed_a_config_map() {
     assert!(!unchanged_since(&outcome, "k", Some(&map("8"))));
 }
 
+#[test]
+fn an_edit_between_a_write_and_its_late_read_is_not_undone() {
+    for field in ["data", "spec"] {
+        let step = Step::Patch {
+            object: object(),
+            kind: PatchKind::Merge,
+            body: json!({field: {"level": "debug"}}),
+        };
+        for (level, is_ours) in [("debug", true), ("trace", false)] {
+            let mut late = seen("u1", "40", None, Some("k"));
+            late[field] = json!({"level": level});
+            let outcome =
+                StepOutcome::read_back(&step, &Intent::new("k".into(), None), Some(&late), after(0));
+            assert_eq!(unchanged_since(&outcome, "k", Some(&late)), is_ours, "{late}");
+        }
+    }
+}
+
 /// An event in the simulation of a change, whose copies arrive in any order and number.
 /// The change must happen at most once, and the runner must always see correctly whether it has.
 #[derive(Clone, Debug)]

@@ -38,6 +38,7 @@ impl Attempt<'_> {
         let key = step_key(self.request(), phase, index);
         let mut give_up = Instant::now() + self.patience();
         let (mut pace, mut complaint) = (pace(), None::<String>);
+        let (uninstalls, mut has_failed) = (is_uninstall(command), false);
         loop {
             self.hold.go_on()?;
             let newest = match read(&self.cluster, release).await {
@@ -73,16 +74,28 @@ impl Attempt<'_> {
                 "" => "",
                 _ => ". The CustomResourceDefinitions of the chart may remain",
             };
+            // `uninstall` creates no revision, so only the status shows that it has begun.
+            let is_partly_gone =
+                uninstalls && newest.as_ref().is_some_and(|(newest, _)| newest.status == "uninstalling");
+            let partly_gone = |why: &str| StepResult::Unknown(format!("partly uninstalled: {why}"));
             match (history, complaint.take().map(hide)) {
+                // Helm deletes the history even if a `post-delete` hook fails.
+                (StepInHistory::Done, Some(why)) if uninstalls && has_failed && phase == Phase::Act => {
+                    return Ok(partly_gone(&format!("the history is deleted, but helm failed: {why}")));
+                }
                 (StepInHistory::Done, _) => return Ok(StepResult::Done),
                 // An earlier worker may have crashed before it changed anything.
                 // Do not begin now, because the approval has expired (G2).
                 (StepInHistory::Ready, None)
                     if phase == Phase::Act && Timestamp::now() >= self.claim.start_by + RESCUE_WITHIN =>
                 {
-                    return Ok(StepResult::Failed(EXPIRED.into()));
+                    return Ok(match is_partly_gone {
+                        true => partly_gone("helm was interrupted, and the approval has expired since"),
+                        false => StepResult::Failed(EXPIRED.into()),
+                    });
                 }
                 (StepInHistory::Ready, None) => {}
+                (StepInHistory::Ready, Some(why)) if is_partly_gone => return Ok(partly_gone(&why)),
                 (StepInHistory::Ready, Some(why)) if stays.is_empty() => return Ok(StepResult::Failed(why)),
                 (StepInHistory::Ready, Some(why)) => return Ok(StepResult::Unknown(why + stays)),
                 (StepInHistory::Failed(why), complaint) => {
@@ -117,7 +130,9 @@ impl Attempt<'_> {
                 Ok(_) => Err(StatusCode::FORBIDDEN),
             };
             let knows = |content: &Release| is_known(&self.plan().steps, content);
-            complaint = match helm::change(&account, &may, &knows, release, command, chart, &key).await {
+            let changed = helm::change(&account, &may, &knows, release, command, chart, &key).await;
+            has_failed = changed.is_err();
+            complaint = match changed {
                 Ok(()) => Some("helm reported success, but the history does not show it".into()),
                 Err(why) => Some(why),
             };
@@ -159,12 +174,15 @@ async fn read(cluster: &Cluster, release: &ObjectRef) -> Result<Option<(Revision
     }
 }
 
+fn is_uninstall(command: &[String]) -> bool {
+    command.first().is_some_and(|command| command == "uninstall")
+}
+
 /// Finds out whether a step has happened. `revision` was the newest revision before the step.
 fn look(command: &[String], key: &str, revision: u32, newest: Option<&(Revision, Release)>) -> StepInHistory {
     let Some((newest, content)) = newest else {
-        let is_gone = command.first().is_some_and(|command| command == "uninstall");
         return match revision {
-            _ if is_gone => StepInHistory::Done,
+            _ if is_uninstall(command) => StepInHistory::Done,
             0 => StepInHistory::Ready,
             _ => StepInHistory::Changed,
         };

@@ -24,12 +24,14 @@ fn done_of(steps: &[Step], target: &Target, phase: Phase, records: &[StepRecord]
         steps.iter().enumerate().filter(|(_, step)| step.is_change()).collect();
     let count = |wanted| changes.iter().filter(|(index, _)| state(*index) == Some(wanted)).count();
     let (done, unknown) = (count(StepState::Done), count(StepState::Unknown));
-    if done + unknown == 0 {
+    let is_draining = has_unfinished_drain(steps, phase, records);
+    if done + unknown == 0 && !is_draining {
         return "nothing was done".to_string();
     }
     if changes.len() > MAX_LISTED_CHANGES {
         let unknown = if unknown > 0 { format!("; {unknown} may have been done") } else { String::new() };
-        return format!("{done} of {} changes were done and stay{unknown}", changes.len());
+        let drain = if is_draining { "; a drain was not completed" } else { "" };
+        return format!("{done} of {} changes were done and stay{unknown}{drain}", changes.len());
     }
     let parts = changes.into_iter().map(|(index, what)| {
         let state = match state(index) {
@@ -37,12 +39,23 @@ fn done_of(steps: &[Step], target: &Target, phase: Phase, records: &[StepRecord]
             Some(StepState::Skipped) => "was skipped",
             Some(StepState::Unknown) => "may have been done",
             // Some pods may have moved.
-            Some(StepState::Intended) if matches!(what, Step::Drain { .. }) => "was not completed",
+            Some(StepState::Intended | StepState::Failed) if matches!(what, Step::Drain { .. }) => {
+                "was not completed"
+            }
             _ => "was not done",
         };
         format!("step {} of {total} ({}) {state}", index + 1, words::step(what, target))
     });
     parts.collect::<Vec<_>>().join("; ")
+}
+
+/// Returns true if a drain was cancelled or has failed. It may have evicted some pods.
+fn has_unfinished_drain(steps: &[Step], phase: Phase, records: &[StepRecord]) -> bool {
+    records.iter().any(|record| {
+        record.phase == phase
+            && matches!(record.state, StepState::Intended | StepState::Failed)
+            && matches!(steps.get(record.index as usize), Some(Step::Drain { .. }))
+    })
 }
 
 pub(super) fn has_changed(steps: &[Step], records: &[StepRecord]) -> bool {
@@ -61,14 +74,44 @@ pub(super) fn chosen(what: &str, given: &GivenChoice) -> String {
 }
 
 /// Returns how to restore the previous state by hand.
-pub(super) fn put_back(plan: &Plan) -> String {
+pub(super) fn put_back(plan: &Plan, records: &[StepRecord]) -> String {
+    let commands: Vec<String> = left_behind(plan, records).take(MAX_LISTED_CHANGES).map(delete).collect();
+    let remove = (!commands.is_empty()).then(|| {
+        format!("To remove what this run created in {}, type {}.", plan.target.cluster, commands.join(", "))
+    });
     let empty = plan.prior.is_null() || plan.prior.as_object().is_some_and(|fields| fields.is_empty());
     if empty {
-        return "The previous state was not recorded.".to_string();
+        return remove.unwrap_or_else(|| "The previous state was not recorded.".to_string());
     }
     // The message goes to chats and to the audit log, so it must not contain secrets.
     let prior: String = masked(&plan.prior).to_string().chars().take(300).collect();
-    format!("To undo this by hand, restore the previous state: {prior}")
+    let remove = remove.map(|remove| format!("{remove} ")).unwrap_or_default();
+    format!("{remove}To undo this by hand, restore the previous state: {prior}")
+}
+
+/// Returns the objects that the run has created, and that its undo steps have not deleted yet.
+fn left_behind<'a>(plan: &'a Plan, records: &'a [StepRecord]) -> impl Iterator<Item = &'a ObjectRef> {
+    let done = move |phase: Phase| {
+        let done =
+            records.iter().filter(move |record| (record.phase, record.state) == (phase, StepState::Done));
+        done.filter_map(move |record| plan.step(record.phase, record.index))
+    };
+    let created = done(Phase::Act).filter_map(|step| match step {
+        Step::Create { object, .. } => Some(object),
+        _ => None,
+    });
+    created.filter(move |created| {
+        let deletes = |step: &Step| matches!(step, Step::Delete { object, .. } if object.is_same(created));
+        plan.undo.iter().any(deletes) && !done(Phase::Undo).any(deletes)
+    })
+}
+
+/// Returns the `kubectl` command that deletes an object, in backticks.
+fn delete(object: &ObjectRef) -> String {
+    // Name the API group, because custom resources of different groups can have the same kind.
+    let group = object.api_version.split_once('/').map(|(group, _)| format!(".{group}")).unwrap_or_default();
+    let namespace = object.namespace.as_ref().map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
+    format!("`kubectl delete {}{group} {}{namespace}`", object.kind.to_lowercase(), object.name)
 }
 
 pub(super) fn nothing_done(why: &str, next: &str) -> String {
@@ -90,27 +133,27 @@ pub(super) fn cancelled_before(by: &Actor) -> String {
 
 pub(super) fn cancelled_between(by: &Actor, plan: &Plan, records: &[StepRecord]) -> String {
     let so_far = so_far(plan, records);
-    format!("cancelled by {by}: {so_far}. {}", put_back(plan))
+    format!("cancelled by {by}: {so_far}. {}", put_back(plan, records))
 }
 
 pub(super) fn cancelled_in_verify(by: &Actor, plan: &Plan, records: &[StepRecord]) -> String {
     let all = so_far(plan, records);
     format!(
         "cancelled by {by}: {all}; verification was stopped, so the change is not verified. {}",
-        put_back(plan)
+        put_back(plan, records)
     )
 }
 
 pub(super) fn step_failed(plan: &Plan, records: &[StepRecord], index: u32, why: &str) -> String {
     let why = why.trim_end_matches('.');
-    if !has_changed(&plan.steps, records) {
+    if !has_changed(&plan.steps, records) && !has_unfinished_drain(&plan.steps, Phase::Act, records) {
         return nothing_done(
             why,
             if why == EXPIRED { REQUEST_AGAIN } else { "Correct that, and request the change again." },
         );
     }
     let so_far = so_far(plan, records);
-    format!("step {} failed: {why}. {so_far}. {}", index + 1, put_back(plan))
+    format!("step {} failed: {why}. {so_far}. {}", index + 1, put_back(plan, records))
 }
 
 /// Returns the message for a step that may or may not have happened.
@@ -131,8 +174,12 @@ pub(super) fn unknown(
         }
         Step::Subresource { .. } => "Compare the object with the plan.".to_string(),
         Step::OnHost { .. } => "Check on the machine.".to_string(),
+        Step::Wait { .. } => "Check the logs of the Job.".to_string(),
         Step::Http { .. } => "Ask the service that was called.".to_string(),
         Step::Helm { release, .. } => format!("`release {}` shows its history.", release.name),
+        Step::Delete { object, .. } if phase == Phase::Undo => {
+            format!("If it still exists, remove it with {}.", delete(object))
+        }
         _ => format!("If its annotation {STEP_ANNOTATION} is \"{key}\", the step took place."),
     };
     let look = what.object().map(|object| format!(" Check with `{}`.", describe(&plan.target, object)));
@@ -165,15 +212,43 @@ pub(super) fn not_undone(plan: &Plan, records: &[StepRecord], because: &str, rea
         reasons => reasons.join("; "),
     };
     let so_far = so_far(plan, records);
-    format!("{because}. {so_far}. Not undone: {reasons}. {}", put_back(plan))
+    format!("{because}. {so_far}. Not undone: {reasons}. {}", put_back(plan, records))
+}
+
+/// Returns the message for a failed undo, or `None` if the results of all changes are known.
+/// The message avoids "Not undone", which tells cards that the change was made.
+pub(super) fn unknown_and_undo_failed(
+    plan: &Plan,
+    records: &[StepRecord],
+    because: &str,
+    reasons: &[String],
+) -> Option<String> {
+    let (index, step) = records
+        .iter()
+        .filter(|record| (record.phase, record.state) == (Phase::Act, StepState::Unknown))
+        .filter_map(|record| Some((record.index, plan.steps.get(record.index as usize)?)))
+        .find(|(_, step)| step.is_change())?;
+    Some(format!(
+        "{because}. It is unknown whether step {} ({}) took place, and the undo failed too: {}. {}",
+        index + 1,
+        words::step(step, &plan.target),
+        reasons.join("; "),
+        put_back(plan, records)
+    ))
 }
 
 /// Returns the message for a run of which only some changes were undone.
-pub(super) fn undone_in_part(plan: &Plan, because: &str, done: usize, reasons: &[String]) -> String {
+pub(super) fn undone_in_part(
+    plan: &Plan,
+    records: &[StepRecord],
+    because: &str,
+    done: usize,
+    reasons: &[String],
+) -> String {
     format!(
         "{because}. Undone in part: {done} undo steps were done. Not undone: {}. {}",
         reasons.join("; "),
-        put_back(plan)
+        put_back(plan, records)
     )
 }
 
@@ -212,12 +287,43 @@ mod tests {
     use serde_json::json;
 
     #[test]
+    fn messages_say_how_to_remove_an_object_that_the_run_has_left() {
+        let object = ObjectRef::new(
+            "admissionregistration.k8s.io/v1",
+            "ValidatingWebhookConfiguration",
+            None,
+            "drill",
+        );
+        let plan = Plan {
+            steps: vec![Step::Create { object: object.clone(), body: json!({}) }],
+            undo: vec![Step::Delete { object, grace_period_seconds: None }],
+            prior: json!({}),
+            ..ledger::testing::plan("checkout")
+        };
+        let done = |phase| StepRecord {
+            phase,
+            index: 0,
+            state: StepState::Done,
+            intent: json!({}),
+            outcome: None,
+            intended_at: ledger::testing::NOW,
+            ended_at: None,
+        };
+        let command = "`kubectl delete validatingwebhookconfiguration.admissionregistration.k8s.io drill`";
+        let created = [done(Phase::Act)];
+        assert!(not_undone(&plan, &created, TIME_IS_OVER, &["refused".into()]).contains(command));
+        assert!(unknown(&plan, Phase::Undo, &created, 0, "key", "no answer").contains(command));
+        assert!(!put_back(&plan, &[]).contains("kubectl"));
+        assert!(!put_back(&plan, &[done(Phase::Act), done(Phase::Undo)]).contains("kubectl"));
+    }
+
+    #[test]
     fn messages_about_the_previous_state_contain_no_secrets() {
         let container = json!({"name": "app", "env": [{"name": "DB_PASSWORD", "value": "swordfish"}, {"name": "LEVEL", "value": "info"}]});
         let prior = json!({"spec": {"template": {"spec": {"initContainers": [container]}}}});
         let plan = Plan { prior, ..ledger::testing::plan("checkout") };
         let said = [
-            put_back(&plan),
+            put_back(&plan, &[]),
             not_undone(&plan, &[], "it crash-loops", &["somebody else has changed it".into()]),
             rolled_back(&plan, "it crash-loops", None),
             rolled_back(&plan, "it crash-loops", Some("no answer".into())),

@@ -237,7 +237,7 @@ impl<'a> Attempt<'a> {
                 break;
             }
             let is_open = || self.record(Phase::Act, next).is_none();
-            if next == index || is_open() && !item_failed(&plan.flow, &self.records, next) {
+            if next == index || is_open() && !item_failed(&plan.steps, &plan.flow, &self.records, next) {
                 commands.push((next, node, command));
             }
         }

@@ -81,8 +81,10 @@ impl Attempt<'_> {
             if Instant::now() >= give_up {
                 return Err(never(&trouble, "Request the change again when the cluster answers."));
             }
-            tracing::warn!(trouble, "waiting for the cluster before the first step");
-            if !has_waited {
+            if has_waited {
+                tracing::debug!(trouble, "still waiting for the cluster before the first step");
+            } else {
+                tracing::warn!(trouble, "waiting for the cluster before the first step");
                 self.show_progress(&format!("Nothing has changed yet. Trying again: {trouble}")).await?;
                 has_waited = true;
             }
@@ -201,6 +203,9 @@ impl Attempt<'_> {
         // Ignore the identity if it belongs to another person now.
         let who = who.filter(|who| who.person == ask.person);
         let (mut decision, limits) = match &who {
+            Some(who) if policy.has_lost_any(who, &ask.oidc_groups) => {
+                (Decision::Refuse { rule: "default".into(), reason: gate::LOST_GROUPS.into() }, Vec::new())
+            }
             Some(who) => {
                 let asked = RequestFacts { who, ask, cluster_labels, activity: &activity, now };
                 let facts = Facts { asked, plan: &shown.plan };

@@ -78,7 +78,7 @@ impl Attempt<'_> {
             return Ok(StepResult::Unknown("its stored intent cannot be read".into()));
         };
         tracing::info!(step = index, "an earlier worker began this step; reading back first");
-        let is_first = phase == Phase::Act && !self.has_tried_a_change(index);
+        let is_first = phase == Phase::Act && !self.has_tried_a_change(Some(index));
         let expired = is_first && Timestamp::now() >= self.claim.start_by + RESCUE_WITHIN;
         let context = StepContext { phase, index, step, object, intent, intended_at, open: true, expired };
         Box::pin(self.take(context, None, true)).await
@@ -163,12 +163,14 @@ impl Attempt<'_> {
             tracing::debug!(%error, step = context.index, "the step is not complete yet; retrying");
             let busy_object = matches!(error, ClusterError::Conflict { .. });
             if self.must_undo() && !busy_object && !std::mem::replace(&mut has_warned, true) {
-                tracing::warn!(%error, "cannot undo a change yet; trying again");
-                self.show_progress(&format!("Not undone yet. Trying again: {error}")).await?;
+                self.report_late_undo(&error).await?;
             }
             self.hold.pause(if busy_object { busy.next() } else { pace.next() }).await?;
         };
-        let mut done = StepOutcome::done(&context.intent, seen.as_ref(), Timestamp::now());
+        let mut done = match read {
+            true => StepOutcome::read_back(context.step, &context.intent, seen.as_ref(), Timestamp::now()),
+            false => StepOutcome::done(&context.intent, seen.as_ref(), Timestamp::now()),
+        };
         // Sign the spec only if the object was read before anybody else changed it.
         let written = seen.as_ref().filter(|seen| effect::generation(seen) == done.generation);
         let unscaled = written.and_then(effect::unscaled);

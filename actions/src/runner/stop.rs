@@ -44,7 +44,16 @@ impl Attempt<'_> {
     /// Ends at the first failure and returns the reason, because people must then look at the rest.
     /// After a crash, another worker continues.
     pub async fn clean_up(&mut self) -> Result<Option<String>> {
-        for (when, steps) in self.plan().on_stop(&self.records) {
+        let has_tried_a_change = self.has_tried_a_change(None);
+        for (when, mut steps) in self.plan().on_stop(&self.records) {
+            // The cleanup checks no freeze, expiry or plan, so it must not make the first change
+            // (G2, G3). Its waits would wait in vain for the effects of its changes.
+            if !has_tried_a_change {
+                steps.retain(|(_, step)| !step.is_change() && !matches!(step, Step::Wait { .. }));
+            }
+            if steps.is_empty() {
+                continue;
+            }
             let is_new = steps.iter().all(|(index, _)| self.record(Phase::Stop, *index).is_none());
             if let Some(when) = when.filter(|_| is_new) {
                 match Box::pin(self.needs(when)).await? {

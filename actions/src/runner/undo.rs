@@ -92,11 +92,18 @@ impl Attempt<'_> {
             let words = messages::unknown(plan, Phase::Undo, &self.records, index, &key, &why);
             return Ok(Exit::Ended(Ended::Unknown(format!("{because}. While undoing, {words}"))));
         }
+        // A change that must not stay is reported as "Not undone" below, whatever its result was.
+        if has_failed
+            && !self.must_undo()
+            && let Some(note) = messages::unknown_and_undo_failed(plan, &self.records, &because, &refused)
+        {
+            return Ok(Exit::Ended(Ended::Unknown(note)));
+        }
         if !refused.is_empty() || done.is_empty() && !on_time {
             let reasons = if refused.is_empty() { needless } else { refused };
             let note = match done.len() {
                 0 => messages::not_undone(plan, &self.records, &because, &reasons),
-                count => messages::undone_in_part(plan, &because, count, &reasons),
+                count => messages::undone_in_part(plan, &self.records, &because, count, &reasons),
             };
             // Nobody watches the end of a temporary change. Only this result calls people.
             let is_left = has_failed && self.must_undo();
@@ -109,7 +116,7 @@ impl Attempt<'_> {
         }
         let until = Timestamp::now() + SignedDuration::from_secs(i64::from(plan.verify.within_s));
         let rollout = match self.watch(&rollouts(&done), until, may_cancel).await? {
-            VerifyOutcome::Fails(trouble) => Some(trouble),
+            VerifyOutcome::Fails(trouble) | VerifyOutcome::Unknown(trouble) => Some(trouble),
             VerifyOutcome::Reverted(tool) => Some(format!("{tool} has overwritten the undo")),
             VerifyOutcome::Cancelled(by) => Some(format!("{by} stopped the check of the rollout")),
             VerifyOutcome::Holds => None,
@@ -271,7 +278,10 @@ impl Attempt<'_> {
                 }
                 _ if effect::has_key(seen, &key) => {
                     let intent: Intent = serde_json::from_value(record.intent.clone()).ok()?;
-                    Some((key, StepOutcome::done(&intent, Some(seen), Timestamp::now())))
+                    Some((
+                        key,
+                        StepOutcome::read_back(self.step_of(record), &intent, Some(seen), Timestamp::now()),
+                    ))
                 }
                 _ => None,
             }

@@ -10,7 +10,7 @@ use crate::objects::{Selector, pods_of};
 use crate::runner::attempt::Attempt;
 use crate::runner::hold::{Pace, Result};
 use crate::{evidence, trace};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use ledger::{Condition, ObjectRef};
 use serde_json::Value;
 use std::time::Duration;
@@ -65,12 +65,11 @@ impl Attempt<'_> {
             }
             let found = found.without_secrets();
             let now = Timestamp::now();
-            if std::mem::take(&mut watched.advanced) {
-                until = until.max(now + self.verified_within());
-            }
+            until = watched.deadline(until, self.last_change(), self.verified_within(), now);
             let left = now.duration_until(until);
             let (line, failed) = match (found, left.is_positive()) {
                 (Holding::Holds, _) => return Ok(VerifyOutcome::Holds),
+                (Holding::Fails(why), _) if watched.has_lost_job => return Ok(VerifyOutcome::Unknown(why)),
                 (Holding::Fails(why), _) => (format!("verification failed: {why}"), true),
                 (Holding::Waiting(why), false) => (format!("verification failed, time is up: {why}"), true),
                 (Holding::Inconclusive(why), false) => {
@@ -138,6 +137,8 @@ impl Attempt<'_> {
             }
             let found = match read.iter().find(|(known, _)| *known == object) {
                 Some((_, Ok(seen))) => {
+                    watched.has_lost_job |=
+                        matches!(condition, Condition::JobComplete { .. }) && seen.is_none();
                     let written = self.written(object, Timestamp::now());
                     match (condition, seen, condition::look(condition, seen.as_ref(), written)) {
                         (Condition::RolloutComplete { .. }, Some(workload), Holding::Waiting(why))
@@ -151,6 +152,9 @@ impl Attempt<'_> {
                 Some((_, Err(why))) => Holding::Inconclusive(why.clone()),
                 None => continue,
             };
+            if matches!(condition, Condition::Changed { .. }) {
+                watched.has_fault = matches!(found, Holding::Waiting(_));
+            }
             worst = worst.worse(found);
         }
         watched.reverted_by =
@@ -190,10 +194,32 @@ struct VerifyState {
     progress: RolloutProgress,
     /// True after a rollout has made progress, until the deadline is extended.
     advanced: bool,
+    /// True while the fault of a drill is in place.
+    has_fault: bool,
+    /// True if a Job was deleted before Petrel read its result.
+    has_lost_job: bool,
     /// The tool that has overwritten the change.
     reverted_by: Option<&'static str>,
     /// When the pods were last listed, since the start of verification.
     listed: Duration,
+}
+
+impl VerifyState {
+    /// Returns the deadline after a check. `changed` is the time of the run's last change.
+    fn deadline(
+        &mut self,
+        until: Timestamp,
+        changed: Option<Timestamp>,
+        within: SignedDuration,
+        now: Timestamp,
+    ) -> Timestamp {
+        match (std::mem::take(&mut self.advanced), changed) {
+            // The fault of a drill never stays for longer than planned.
+            (_, Some(changed)) if self.has_fault => until.min(changed + within),
+            (true, _) => until.max(now + within),
+            (false, _) => until,
+        }
+    }
 }
 
 /// Checks the pods of the newest revision. With `stable_for`, they must also keep running.
@@ -228,5 +254,22 @@ async fn crash_loops(
                 .worse(stable_for.map_or(Holding::Holds, |time| pods::stable(&newest, sightings, time, now)))
         }
         Err(error) => Holding::Inconclusive(format!("its replica sets cannot be listed: {error}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_extends_the_deadline_unless_the_fault_of_a_drill_is_in_place() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let deadline = |has_fault, until| {
+            let mut state = VerifyState { advanced: true, has_fault, ..VerifyState::default() };
+            state.deadline(at(until), Some(at(0)), SignedDuration::from_secs(60), at(50))
+        };
+        assert_eq!(deadline(false, 60), at(110));
+        assert_eq!(deadline(true, 60), at(60));
+        assert_eq!(deadline(true, 100), at(60), "the undo of a repair has brought the fault back");
     }
 }

@@ -1,6 +1,7 @@
 //! Executes long steps that change no single object: they wait, drain nodes, or ask people.
 //! After a crash, another worker can continue them.
 
+use super::act::is_left_out;
 use super::condition::{Holding, VerifyOutcome};
 use super::live;
 use super::question::ApprovalStep;
@@ -10,7 +11,7 @@ use crate::runner::effect::StepOutcome;
 use crate::runner::hold::{Pace, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Condition, Phase, PolledConditions, RunWait, Step};
+use ledger::{Condition, ObjectRef, Phase, PolledConditions, RunWait, Step};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -34,11 +35,18 @@ impl Attempt<'_> {
             }
             Step::Drain { nodes, within_s } => {
                 let until = since + SignedDuration::from_secs((*within_s).into());
+                let plan = self.plan();
+                let (left_out, nodes): (Vec<ObjectRef>, Vec<ObjectRef>) = nodes
+                    .iter()
+                    .cloned()
+                    .partition(|node| is_left_out(&plan.steps, &plan.flow, &self.records, index, node));
                 let taken = match self.of_requester() {
-                    Ok(cluster) => self.drain(&cluster, nodes, until).await?,
+                    Ok(cluster) => self.drain(&cluster, &nodes, until).await?,
                     Err(error) => StepResult::Failed(error.to_string()),
                 };
-                (taken, None)
+                let names: Vec<&str> = left_out.iter().map(|node| node.name.as_str()).collect();
+                let note = format!("did not drain {}, because an earlier step failed", names.join(", "));
+                (taken, (!names.is_empty()).then_some(note))
             }
             Step::Unblock { .. } | Step::NoUndo | Step::OnStop { .. } => (StepResult::Done, None),
             _ => (StepResult::Failed("this version of Petrel cannot execute this step".into()), None),
@@ -68,6 +76,7 @@ impl Attempt<'_> {
             return Ok(match self.watch(conditions, until, true).await? {
                 VerifyOutcome::Holds => StepResult::Done,
                 VerifyOutcome::Fails(why) => StepResult::Failed(why),
+                VerifyOutcome::Unknown(why) => StepResult::Unknown(why),
                 VerifyOutcome::Reverted(tool) => StepResult::Failed(messages::reverted(tool)),
                 VerifyOutcome::Cancelled(by) => StepResult::Cancelled(by),
             });

@@ -111,7 +111,8 @@ pub(super) fn in_warning(warning: &Value, now: Timestamp) -> Option<Sighting> {
         "Evicted" if object_kind == "Pod" => ProblemKind::Evicted,
         _ => return None,
     };
-    let warned_at: Timestamp = event_time(warning).as_str()?.parse().ok()?;
+    // A warning from the future would never expire, and later warnings would look old.
+    let warned_at = event_time(warning).as_str()?.parse::<Timestamp>().ok()?.min(now);
     let is_of_controller = kind.is_of_controller();
     let key = ProblemKey {
         kind,
@@ -271,6 +272,8 @@ mod tests {
         assert_eq!(create.key.part, "StatefulSet");
         assert_eq!(warning("FailedCreate", "ReplicaSet", at).unwrap().problem.home.workload, None);
         assert_eq!(warning("Evicted", "Pod", at).unwrap().report_at, NOW.parse().unwrap(), "at once");
+        let future = warning("Evicted", "Pod", "2100-01-01T00:00:00Z").unwrap();
+        assert_eq!(future.problem.since.to_string(), NOW);
         for (reason, kind) in [("BackOff", "Pod"), ("FailedCreate", "Pod"), ("FailedMount", "Node")] {
             assert_eq!(warning(reason, kind, at), None, "{reason} of a {kind}");
         }

@@ -31,8 +31,8 @@ use kube::runtime::{WatchStreamExt, watcher};
 use ledger::{ClusterEvent, Keys, SeenObject, SeenObjects};
 use problem::{ObjectKey, ObjectKind};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 use tracker::Tracker;
 use uuid::Uuid;
 
@@ -59,6 +59,8 @@ const KINDS: [&str; 17] = [
 ];
 /// How often the watcher checks for problems to report, and for expired ones.
 const TICK: Duration = Duration::from_secs(1);
+/// Delay before [`find_workload`] reads a controller again.
+const RETRY: Duration = Duration::from_millis(500);
 /// Number of objects in one page of a list.
 /// Pages of ConfigMaps are smaller, because each ConfigMap can have a megabyte.
 const PAGE: u32 = 500;
@@ -106,6 +108,25 @@ pub struct WatchUpdate {
     pub events: Vec<ClusterEvent>,
 }
 
+/// The times of the first and the last error in a series of errors of one watch.
+#[derive(Clone, Copy)]
+struct Failure {
+    first: Instant,
+    last: Instant,
+}
+
+impl Failure {
+    /// A watch retries after a minute at the latest, so a longer pause ends the series.
+    const MAX_PAUSE: Duration = Duration::from_secs(90);
+
+    /// Returns true if the next attempt may still fail. A watch that works again sends nothing
+    /// until an object changes, so only the absence of errors shows that. The backoff doubles.
+    fn lasts(self, now: Instant) -> bool {
+        let backoff = self.last.duration_since(self.first) * 2 + Duration::from_secs(5);
+        now.duration_since(self.last) < backoff.min(Failure::MAX_PAUSE)
+    }
+}
+
 /// Watches a cluster until it is dropped.
 pub struct Watcher {
     cluster: String,
@@ -119,8 +140,8 @@ pub struct Watcher {
     tracker: Tracker,
     inventory: Inventory,
     feed: Feed,
-    /// Resources that cannot be watched now.
-    failing: BTreeSet<&'static str>,
+    /// Resources whose watch has failed, and has returned nothing since.
+    failing: BTreeMap<&'static str, Failure>,
     /// Resources that the cluster does not serve, or that Petrel may not watch.
     refused: BTreeSet<&'static str>,
 }
@@ -163,7 +184,7 @@ impl Watcher {
             tracker: Tracker::resume(reported, Timestamp::now()),
             inventory: Inventory::resume(cluster.name(), keys, digests),
             feed: Feed::default(),
-            failing: BTreeSet::new(),
+            failing: BTreeMap::new(),
             refused: BTreeSet::new(),
         })
     }
@@ -193,10 +214,11 @@ impl Watcher {
 
     /// Returns the kinds that the inventory lacks.
     /// The cluster does not serve them, or Petrel may not watch them.
-    /// Returns `None` until all other kinds have been listed.
+    /// Returns `None` until all other kinds have been listed, and while one of their watches fails.
     pub fn missing(&self) -> Option<Vec<String>> {
         let is_known = |kind: &BuiltInKind| {
-            self.inventory.complete.contains(kind.kind) || self.refused.contains(kind.plural)
+            let fails = self.failing.get(kind.plural).is_some_and(|failure| failure.lasts(Instant::now()));
+            (self.inventory.complete.contains(kind.kind) && !fails) || self.refused.contains(kind.plural)
         };
         kinds().all(is_known).then(|| self.refused.iter().map(|plural| plural.to_string()).collect())
     }
@@ -218,8 +240,16 @@ impl Watcher {
                 if is_refused(&error) {
                     self.refused.insert(what);
                 }
+                if watched == WatchedKind::Events {
+                    self.tracker.extend_warnings(now);
+                }
+                let last = Instant::now();
+                let earlier = self.failing.get(what).copied();
+                let series = earlier.filter(|failure| last.duration_since(failure.last) < Failure::MAX_PAUSE);
+                let first = series.map_or(last, |failure| failure.first);
+                self.failing.insert(what, Failure { first, last });
                 // The stream retries automatically, with backoff. Log only the first failure.
-                if self.failing.insert(what) {
+                if series.is_none() {
                     let error = crate::cluster::chain(&error);
                     tracing::warn!(
                         cluster = self.cluster,
@@ -234,7 +264,7 @@ impl Watcher {
         // `Init` comes before each attempt to list, so it does not show that the cluster answers.
         if !matches!(event, watcher::Event::Init) {
             self.refused.remove(what);
-            if self.failing.remove(what) {
+            if self.failing.remove(what).is_some() {
                 tracing::info!(cluster = self.cluster, what, "watching these objects works again");
             }
         }
@@ -311,20 +341,31 @@ impl Watcher {
 }
 
 /// Adds the Deployment to a problem of a ReplicaSet that cannot create its pods.
-pub async fn find_workload(cluster: &Cluster, problem: &mut ObjectProblem) {
+/// A problem is reported only once. So this retries transient errors until `give_up`, and for as
+/// long as the whole cluster does not answer.
+pub async fn find_workload(cluster: &Cluster, problem: &mut ObjectProblem, give_up: Instant) {
+    use ClusterError::{Open, Other, Unreachable};
     let key = &problem.key;
     if problem.home.workload.is_some() || !key.kind.is_of_controller() {
         return;
     }
     let Some(object) = owner::object(Some(&key.namespace), &key.part, &key.object) else { return };
-    match cluster.get(&object).await {
+    let found = loop {
+        let may_retry = Instant::now() < give_up || !cluster.answers().await;
+        match cluster.get(&object).await {
+            Err(Unreachable { .. } | Open { .. } | Other { .. }) if may_retry => {}
+            found => break found,
+        }
+        tokio::time::sleep(RETRY).await;
+    };
+    match found {
         Ok(set) => {
             let owner =
                 controller(&set).and_then(|owner| Some((owner["kind"].as_str()?, owner["name"].as_str()?)));
             problem.home.workload = owner.map(|(kind, name)| (kind.to_string(), name.to_string()));
         }
         Err(error) => {
-            tracing::debug!(%error, cluster = cluster.name(), "could not find the workload of a controller");
+            tracing::info!(%error, cluster = cluster.name(), "could not find the workload of a controller");
         }
     }
 }

@@ -138,6 +138,16 @@ impl Tracker {
         self.close(|object, _| object.kind == kind && !listed.contains(object))
     }
 
+    /// Restarts the expiry of problems that are known only from warnings.
+    /// Call this when the watch of events fails, because it may miss repeated warnings.
+    pub fn extend_warnings(&mut self, now: Timestamp) {
+        for open in self.open.values_mut().flat_map(BTreeMap::values_mut) {
+            if open.problem.key.kind.is_only_in_warnings() {
+                open.expires_at = open.expires_at.max(Some(expiry(&open.problem, now)));
+            }
+        }
+    }
+
     /// Reports problems that are due, and ends expired ones.
     pub fn tick(&mut self, now: Timestamp) -> Vec<ProblemChange> {
         let mut changes = Vec::new();
@@ -316,6 +326,14 @@ mod tests {
                 "{repeated_at:?}"
             );
         }
+    }
+
+    #[test]
+    fn a_warning_does_not_expire_while_events_cannot_be_watched() {
+        let mut tracker = Tracker::resume([warning(ProblemKind::FailedMount, "a", 0).problem], at(0));
+        tracker.extend_warnings(at(500));
+        assert!(tracker.tick(at(1099)).is_empty());
+        assert_eq!(names(tracker.tick(at(1100))), ["-a"]);
     }
 
     #[test]

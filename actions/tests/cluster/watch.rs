@@ -1,10 +1,13 @@
 //! Tests the watches of a cluster.
 
+use crate::environment::Environment;
 use crate::metric::standin::StandIn;
 use actions::cluster::{Clusters, install_tls};
-use actions::watcher::Watcher;
-use ledger::private::test_keys;
+use actions::owner::PodPlacement;
+use actions::watcher::{ObjectProblem, ProblemKey, ProblemKind, Watcher, find_workload};
+use ledger::{private::test_keys, testing};
 use serde_json::json;
+use std::time::Instant;
 
 /// Watches must end regularly, because an idle connection does not show that the server is gone.
 #[tokio::test]
@@ -29,6 +32,27 @@ async fn each_watch_ends_after_a_minute() {
 }
 
 #[tokio::test]
+async fn the_inventory_is_not_current_while_a_watch_fails() {
+    install_tls();
+    let list = json!({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": "1"}, "items": []});
+    let status = json!({"kind": "Status", "reason": "InternalError", "message": "no", "code": 500});
+    let server = StandIn::start(move |request| match request.contains("watch=true") {
+        true => (500, status.to_string()),
+        false => (200, list.to_string()),
+    })
+    .await;
+    let config = serde_json::from_value(json!({"name": "prod", "server": server.url})).unwrap();
+    let cluster = Clusters::new(vec![config]).get("prod").unwrap();
+    let mut watcher = Watcher::start(&cluster, Vec::new(), Vec::new(), test_keys()).await.unwrap();
+    // The watcher lists pods last. Wait until it has retried their watch.
+    let is_of_pods = |request: &String| request.contains("/pods") && request.contains("watch=true");
+    while server.asked().into_iter().filter(is_of_pods).count() < 2 {
+        watcher.next().await;
+    }
+    assert_eq!(watcher.missing(), None);
+}
+
+#[tokio::test]
 async fn a_watched_cluster_without_rights_is_not_healthy() {
     install_tls();
     let server = StandIn::start(|request| {
@@ -47,5 +71,28 @@ async fn a_watched_cluster_without_rights_is_not_healthy() {
         let cluster = Clusters::new(vec![serde_json::from_value(config).unwrap()]).get("prod").unwrap();
         let trouble = cluster.health().await.trouble.unwrap_or_default();
         assert_eq!(trouble.contains("not allowed to list pods"), watch, "{trouble}");
+    }
+}
+
+#[tokio::test]
+async fn the_workload_of_a_replica_set_is_found_after_a_transient_error() {
+    let environment = Environment::shop().await;
+    let cluster = &environment.cluster;
+    let sets = cluster.list("apps/v1", "ReplicaSet", Some("shop"), None, None, 100).await.unwrap();
+    let set = &sets[0]["metadata"];
+    let key = ProblemKey {
+        kind: ProblemKind::FailedCreate,
+        namespace: "shop".into(),
+        object: set["name"].as_str().unwrap().into(),
+        part: "ReplicaSet".into(),
+    };
+    let home = PodPlacement { workload: None, node: None };
+    let mut problem = ObjectProblem { key, since: testing::NOW, message: String::new(), home };
+    // After `give_up`, only an outage of the whole cluster is worth another attempt.
+    for (errors, patience) in [(1, testing::PATIENCE), (2, std::time::Duration::ZERO)] {
+        environment.practice.faults().fail_next(errors, 500);
+        find_workload(cluster, &mut problem, Instant::now() + patience).await;
+        let found = problem.home.workload.take().unwrap().1;
+        assert_eq!(found, set["ownerReferences"][0]["name"].as_str().unwrap());
     }
 }

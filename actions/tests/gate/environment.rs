@@ -18,7 +18,7 @@ use tempfile::TempDir;
 const PEOPLE: &str = r#"
 contact = "the platform team"
 person = [
-  { name = "joe", identities = ["console:joe"], groups = ["developers"] },
+  { name = "joe", identities = ["console:joe", "oidc:corp:joe"], groups = ["developers"] },
   { name = "ann", identities = ["console:ann", "slack:T1:U2"], groups = ["sre"] },
   { name = "bob", identities = ["console:bob"], groups = ["sre"] },
   { name = "cat", identities = ["console:cat"], groups = ["sre"] },

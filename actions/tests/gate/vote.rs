@@ -1,8 +1,8 @@
 //! Tests votes on requests (G1, G2, G3, G4).
 
 use super::environment::{Environment, RULES, ask, ballot};
-use actions::gate::Ballot;
-use ledger::{Refusal, RequestId, RequestState, Verdict};
+use actions::gate::{Ballot, Submitted};
+use ledger::{Ask, Refusal, Related, RequestId, RequestState, Session, Verdict};
 use serde_json::json;
 
 #[tokio::test]
@@ -59,6 +59,38 @@ async fn a_vote_on_an_old_plan_is_refused() {
     // A typed vote without a card is for the current plan.
     let typed = Ballot { digest: None, ..ballot(&request, "console:ann", Verdict::Approve) };
     assert!(env.vote(&typed).await.is_ok());
+}
+
+#[tokio::test]
+async fn a_freeze_for_a_group_of_the_identity_provider_holds_after_the_session_has_ended() {
+    let later = |minutes| jiff::Timestamp::now() + jiff::SignedDuration::from_mins(minutes);
+    let begins = later(10).strftime("%-S %-M %-H %-d %-m * %Y").to_string();
+    let rules = format!(
+        "oidc_groups = [\"contractors\"]\n{RULES}\n[[freeze]]\nname = \"release\"\nfrom = \"{begins}\"\n\
+         lasts = \"2h\"\nwhen = '\"contractors\" in actor.groups'"
+    );
+    let env = Environment::new("oidcfreeze", &rules).await;
+    let scale = ask("oidc:corp:joe", "scale", "checkout", json!({ "replicas": 5 }));
+    let groups = vec!["contractors".to_string(), "unlisted".to_string()];
+    let session = Session { actor: scale.actor.clone(), groups, expires: later(60), token: None };
+    env.ledger.begin_session("joe", &session).await.unwrap();
+    let request = env.request(scale).await;
+    env.ledger.end_session("joe", &[], session.expires).await.unwrap();
+    for voter in ["console:ann", "console:bob"] {
+        env.click_after(&request, voter, 15 * 60).await.unwrap();
+    }
+    let view = env.ledger.view(request.id).await.unwrap().unwrap();
+    assert!(view.run.unwrap().waits_for.is_some());
+    assert_eq!(view.request.ask.oidc_groups, ["contractors"]);
+    assert!(!format!("{:?}", env.entries().await).contains("contractors"));
+
+    // `--then` submits such a copy.
+    let copy = Ask { key: "next".into(), ..view.request.ask };
+    let submitted = env.gate.submit(copy, &Related::Nothing, env.now).await.unwrap();
+    assert!(
+        matches!(&submitted, Submitted::Refused(refusal) if refusal.to_string().contains("signed out")),
+        "{submitted:?}"
+    );
 }
 
 #[tokio::test]

@@ -113,6 +113,12 @@ impl Case {
         self.asked(policy, |asked| policy.frozen_start(Facts { asked, plan: &self.plan }))
     }
 
+    /// Returns the names of the caps that Petrel checks again at votes and at the start.
+    pub fn concurrency_caps(&self, policy: &Policy) -> Vec<String> {
+        let limits = self.asked(policy, |asked| policy.concurrency_limits(Facts { asked, plan: &self.plan }));
+        limits.into_iter().map(|limit| limit.cap).collect()
+    }
+
     fn asked<T>(&self, policy: &Policy, then: impl FnOnce(RequestFacts<'_>) -> T) -> T {
         let who = policy
             .who(&self.actor)

@@ -80,6 +80,38 @@ fn a_rule_about_one_object_also_protects_it_in_a_list() {
 }
 
 #[test]
+fn an_approval_for_one_object_is_also_needed_for_a_list() {
+    let approve = |from: &str, rest: &str| format!("decide = \"approve\"\nfrom = [{from}]\n{rest}");
+    let (both, sre) = (r#""sre", "leads""#, r#""sre""#);
+    let (one, two) = (approve(both, ""), approve(both, "votes = 2"));
+    let (passkey, why) = (approve(both, "passkey = true"), approve(both, "needs_why = true"));
+    let only_sre = approve(sre, "");
+    let (allow, refuse) = ("decide = \"allow\"".to_string(), "decide = \"refuse\"".to_string());
+    // The last rule matches. The rules above it are about single nodes.
+    for (rules, expected) in [
+        (vec![&two, &allow], "2 of sre/leads by r0"),
+        (vec![&two, &one], "2 of sre/leads by r0"),
+        (vec![&one, &two], "2 of sre/leads by r1"),
+        (vec![&one, &only_sre, &allow], "1 of sre by r1"),
+        (vec![&two, &refuse], "refuse by r1"),
+        (vec![&why, &two], "refuse by r0"),
+        (vec![&two, &only_sre], "refuse by r0"),
+        (vec![&two, &passkey, &allow], "refuse by r0"),
+    ] {
+        let mut text = String::new();
+        for (index, decide) in rules.iter().enumerate() {
+            text.push_str(&format!("[[rule]]\nname = \"r{index}\"\naction = \"*\"\n{decide}\n"));
+            if index + 1 < rules.len() {
+                text.push_str(&format!("when = 'target.name == \"n{index}\"'\n"));
+            }
+        }
+        let mut case = Case::new("console:ann", "drain");
+        case.ask.target = Target::new("lab", None, "Node", "n0,n1");
+        assert_eq!(case.short(&policy(&text)), expected, "{text}");
+    }
+}
+
+#[test]
 fn a_rule_about_a_namespace_also_protects_the_namespace_itself() {
     let policy = policy(
         "[[rule]]\nname = \"closed\"\naction = \"*\"\ndecide = \"refuse\"\nwhen = 'target.namespace == \"payroll\"'\n\

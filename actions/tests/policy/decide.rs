@@ -364,6 +364,34 @@ fn a_decision_takes_microseconds() {
 }
 
 #[test]
+fn caps_and_freezes_apply_to_the_target_and_to_each_object_of_a_plan() {
+    let cap = |name: &str| {
+        format!(
+            "[[cap]]\nname = \"{name}\"\neach = \"cluster\"\nat_once = 1\nwhen = 'target.namespace == \"{name}\"'\n"
+        )
+    };
+    let rule = "[[rule]]\nname = \"all\"\naction = \"*\"\ndecide = \"allow\"\n";
+    let policy = policy(&format!("{}{rule}", ["shop", "payroll", "data"].map(cap).concat()));
+    let mut case = Case::new("console:ann", "apply");
+    let object =
+        json!({"api_version": "v1", "kind": "Service", "namespace": "payroll", "name": "a", "uid": null});
+    case.plan.steps =
+        vec![serde_json::from_value(json!({"do": "create", "object": object, "body": {}})).unwrap()];
+    case.plan.flow.each = true;
+    assert_eq!(case.concurrency_caps(&policy), ["shop", "payroll"]);
+
+    // Freezes apply to the objects and to the target too.
+    for namespace in ["shop", "payroll"] {
+        let freeze = format!(
+            "[[freeze]]\nname = \"f\"\nfrom = \"0 0 0 19 11 * 2026\"\nlasts = \"24h\"\n\
+             when = 'target.namespace == \"{namespace}\"'\n{rule}"
+        );
+        let (frozen, case) = (super::case::policy(&freeze), case.clone().starts("2026-11-19T12:00:00Z"));
+        assert!(case.frozen_start(&frozen).is_some(), "{namespace}");
+    }
+}
+
+#[test]
 fn the_strictest_decision_about_an_object_of_a_file_counts() {
     let rule = |name: &str, when: &str, then: &str| {
         format!("[[rule]]\nname = \"{name}\"\naction = \"apply\"\nwhen = 'target.{when}'\ndecide = {then}\n")
@@ -392,4 +420,17 @@ fn the_strictest_decision_about_an_object_of_a_file_counts() {
     assert_eq!(decided(&[shop, payroll]), "1 of sre by payroll");
     assert_eq!(decided(&[payroll, shop, ("ClusterRole", None)]), "refuse by no roles");
     assert_eq!(decided(&[payroll, data]), "refuse by payroll and data");
+}
+
+#[test]
+fn conditions_get_the_result_of_a_relative_scale() {
+    let scale = |by: i32| {
+        let parameters = json!({ "replicas": format!("{by:+}") });
+        let mut case = Case::new("console:ann", "scale").production().risk(Risk::High).params(parameters);
+        (case.plan.blast.of, case.plan.blast.pods) = (3, by.unsigned_abs());
+        assert!(case.refused_with_every_plan(&example()).is_none(), "only the plan has the result");
+        case.short(&example())
+    };
+    let refusal = "refuse by nobody scales production to zero";
+    assert_eq!([-3, -2, 3].map(|by| scale(by) == refusal), [true, false, false]);
 }

@@ -67,6 +67,22 @@ async fn the_result_of_a_job_is_read_although_its_cron_job_keeps_no_finished_job
     env.ends(id, RequestState::Succeeded).await;
 }
 
+#[tokio::test]
+async fn the_result_of_a_deleted_job_is_unknown() {
+    let env = Environment::new("runner_job_deleted").await;
+    let mut nightly = cron_job();
+    // The pod never starts, so the Job never ends.
+    nightly["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]["image"] = json!("missing");
+    env.practice.apply(nightly);
+    let _runner = env.runner("w1").await;
+    let id = env.ask("run-job cj/nightly").await;
+    let view = env.until(id, &[RequestState::Verifying]).await;
+    let job = view.request.plan.steps[0].shown().object().expect("the Job");
+    assert!(env.practice.delete("batch/v1", "Job", Some(NAMESPACE), &job.name));
+    let note = env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("no longer exists"), "{note}");
+}
+
 pub fn cron_job() -> serde_json::Value {
     let container = json!({"name": "app", "image": "shop/report:1"});
     json!({
@@ -128,6 +144,22 @@ async fn if_the_plan_would_differ_and_is_allowed_the_new_plan_runs() {
         view.request.plan.summary
     );
     assert_eq!(env.keys(), [format!("{id}/2/act/0")]);
+}
+
+#[tokio::test]
+async fn a_rollback_skips_an_undone_attempt_also_after_later_changes() {
+    let env = Environment::new("runner_undone_attempt").await;
+    env.deployment("checkout", 2).await;
+    let _runner = env.runner("w1").await;
+    for line in [
+        "set-image deploy/checkout app=shop/app:2",
+        "set-image deploy/checkout app=shop/app:3 --for 1s",
+        "scale deploy/checkout 3",
+        "rollback deploy/checkout",
+    ] {
+        env.ends(env.ask(line).await, RequestState::Succeeded).await;
+    }
+    assert_eq!(env.image("checkout"), "shop/app:1");
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Tests `apply` for manifest files, and `config-set` for ConfigMaps.
 
-use super::environment::{Environment, NAMESPACE, STEP, deployment};
+use super::environment::{Environment, NAMESPACE, STEP, deployment, eventually};
 use actions::gate::Submitted;
 use jiff::Timestamp;
 use ledger::{Ask, Related, RequestId, RequestState, Risk, Target, VersionFilter, testing};
@@ -136,6 +136,19 @@ async fn another_service_account_and_weaker_pod_security_are_a_high_risk() {
 }
 
 #[tokio::test]
+async fn removing_all_replicas_is_a_high_risk() {
+    let env = Environment::new("runner_apply_zero").await;
+    env.deployment("checkout", 1).await;
+    let metadata = json!({"name": "checkout", "namespace": NAMESPACE});
+    let spec = json!({"replicas": 0});
+    let none = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec});
+    let submitted = apply(&env, &[none]).await;
+    let Submitted::Request { request, .. } = submitted else { panic!("{submitted:?}") };
+    assert_eq!(request.plan.risk, Risk::High);
+    assert_eq!(request.plan.blast.notes, ["no replica is left, so requests to the workload fail"]);
+}
+
+#[tokio::test]
 async fn another_image_in_a_cron_job_is_a_high_risk() {
     let env = Environment::new("runner_apply_cron").await;
     // Use an administrator, so that the test does not depend on the generated roles.
@@ -219,4 +232,17 @@ async fn a_new_value_restarts_its_readers_and_is_undone_if_one_of_them_fails() {
     );
     assert_eq!(restarted("a"), first, "its pods were replaced once more, and read the old value");
     assert!(env.get("Deployment", "a").expect("it")["metadata"]["annotations"][STEP].is_string());
+}
+
+#[tokio::test]
+async fn a_new_reader_of_a_config_map_changes_the_plan() {
+    let env = Environment::new("runner_config_set_reader").await;
+    let mut map = settings(json!({"LOG_LEVEL": "info"}));
+    map["metadata"]["namespace"] = NAMESPACE.into();
+    env.practice.apply(map);
+    let id = env.ask("config-set configmap/settings LOG_LEVEL=debug").await;
+    env.practice.apply(reader("a", "shop/app:1"));
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    eventually("a new plan", || async { env.view(id).await.request.revision == 2 }).await;
 }

@@ -54,6 +54,33 @@ async fn a_cancelled_drain_evicts_no_more_pods() {
 }
 
 #[tokio::test]
+async fn a_drain_stops_when_somebody_uncordons_its_node() {
+    let config = PracticeConfig { name: CLUSTER.into(), nodes: 1, ..PracticeConfig::default() };
+    let env = Environment::with("runner_drain_uncordon", config).await;
+    env.deployment("checkout", 2).await;
+    env.practice.apply(json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+        "metadata": {"name": "checkout", "namespace": NAMESPACE},
+        "spec": {"maxUnavailable": 1, "selector": {"matchLabels": {"app": "checkout"}}}}));
+    let cordon = |is_cordoned: bool| {
+        let mut node = env.practice.get("v1", "Node", None, "node-1").expect("the node");
+        node["spec"]["unschedulable"] = is_cordoned.into();
+        env.practice.apply(node);
+    };
+    // The node is cordoned already, so the drain is the only step.
+    cordon(true);
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("drain node/node-1").await;
+    eventually("the progress", || async { env.view(id).await.run?.progress }).await;
+    cordon(false);
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(
+        note.contains("node node-1 is no longer cordoned") && note.contains("was not completed"),
+        "{note}"
+    );
+}
+
+#[tokio::test]
 async fn a_drain_waits_for_the_pods_of_a_namespace_that_is_being_deleted() {
     let env = Environment::new("runner_drain_namespace").await;
     env.practice.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "old"}}));

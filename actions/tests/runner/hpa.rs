@@ -136,20 +136,21 @@ async fn a_proposal_changes_the_autoscaler_once_and_can_be_undone() {
     let bounds = Bounds { cpu: 0.9, ..Bounds::default() };
     let hour = request.updated_at + jiff::SignedDuration::from_hours(1);
     let watch = AppliedProposal::begin(&env.cluster(), &request).await.unwrap().expect("a forecast");
-    let seen = watch.look(&env.cluster(), &bounds, hour).await.unwrap().expect("as proposed");
-    assert_eq!(seen.record.outside(&bounds), None, "{seen:?}");
-    assert!(seen.record.watched.as_secs() > 3000 && seen.record.error.unwrap() < 0.1, "{seen:?}");
+    let seen = watch.measure(&env.cluster(), &bounds, hour).await.unwrap().expect("a forecast");
+    assert_eq!(seen.outside(&bounds), None, "{seen:?}");
+    assert!(seen.watched.as_secs() > 3000 && seen.error.unwrap() < 0.1, "{seen:?}");
     surge.store(true, SeqCst);
-    let seen = watch.look(&env.cluster(), &bounds, hour).await.unwrap().expect("as proposed");
-    let outside = seen.record.outside(&bounds).expect("drift").to_string();
+    let seen = watch.measure(&env.cluster(), &bounds, hour).await.unwrap().expect("a forecast");
+    let outside = seen.outside(&bounds).expect("drift").to_string();
     assert!(outside.starts_with("capacity was short for "), "{outside}");
     surge.store(false, SeqCst);
+    assert!(watch.hpa(&env.cluster()).await.unwrap().is_some(), "as proposed");
 
     let back = env.ask("hpa rollback deploy/checkout").await;
     env.ends(back, RequestState::Succeeded).await;
     assert_eq!(spec(&env, "checkout-hpa"), Some(before));
     assert_eq!(
-        watch.look(&env.cluster(), &bounds, hour).await.unwrap(),
+        watch.hpa(&env.cluster()).await.unwrap(),
         None,
         "Petrel does not monitor a change that was undone"
     );

@@ -1,6 +1,6 @@
 //! Tests changes of Helm releases by the real `helm`, in a practice cluster.
 
-use super::environment::{CLUSTER, Environment, NAMESPACE, eventually};
+use super::environment::{CLUSTER, Environment, NAMESPACE, broken_webhook, eventually};
 use actions::helm::{self, Revision, Settings, Source};
 use jiff::Timestamp;
 use ledger::{Person, Plan, RequestState, Step};
@@ -301,6 +301,44 @@ async fn a_change_that_a_crash_interrupts_is_taken_back() {
     assert!(note.contains("helm was interrupted"), "{note}");
     assert_eq!(helm.env.image("web"), "shop/app:1");
     assert_eq!(helm.history().await[0].status, "deployed");
+}
+
+#[tokio::test]
+async fn a_change_that_loses_its_cluster_is_unknown() {
+    let Some(helm) = Helm::new("release_lost").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let line = format!("helm-upgrade web {chart} --set image=shop/app:2");
+    let id = helm.env.ask_with(&line, |plan| plan.verify.within_s = 1).await;
+    helm.env.practice.faults().latency(Duration::from_millis(100));
+    eventually("the new revision", || async {
+        helm.env.practice.get("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v2").is_some()
+    })
+    .await;
+    helm.env.practice.faults().refuse(true);
+    let note = helm.env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("the undo failed too") && !note.contains("Not undone"), "{note}");
+}
+
+#[tokio::test]
+async fn an_uninstall_that_fails_halfway_says_so() {
+    let Some(helm) = Helm::new("release_halfway").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let hook = HOOK
+        .replace("pre-upgrade", "post-delete")
+        .replace("spec: {template:", "spec: {backoffLimit: 0, template:")
+        .replace("{name: app,", r#"{name: app, command: [sh, "-c", "exit 1"],"#);
+    helm.env.practice.apply(broken_webhook("DELETE", "configmaps"));
+    for (version, template, is_gone) in
+        [("1.0.0", format!("{WORKLOAD}{hook}"), true), ("1.0.1", LEVEL.to_string(), false)]
+    {
+        helm.succeeds(&format!("helm-install web {}", helm.upload(version, &template).await)).await;
+        let id = helm.env.ask("helm-uninstall web").await;
+        let note = helm.env.ends(id, RequestState::Unknown).await;
+        assert!(note.contains("partly uninstalled: "), "{note}");
+        assert_eq!(helm.history().await.is_empty(), is_gone, "{note}");
+    }
 }
 
 /// The change takes longer than Petrel waits for a cluster that does not respond.

@@ -2,7 +2,10 @@
 
 use super::environment::{Environment, NAMESPACE, deployment};
 use crate::{environment::with_rights, runbook::write::*};
-use actions::{catalogue::load_runbooks, runbook::Runbook};
+use actions::{
+    catalogue::load_runbooks,
+    runbook::{Runbook, Statement},
+};
 use ledger::{FormulaOperation::*, RequestState};
 use serde_json::{Value, json};
 
@@ -58,4 +61,21 @@ async fn a_runbook_that_reads_the_live_state_is_planned_only_once() {
     assert_eq!(env.view(id).await.request.revision, 1);
     let annotations = &env.get("Deployment", "checkout").expect("it")["metadata"]["annotations"];
     assert_eq!(annotations["example.org/ready"], "3");
+}
+
+#[tokio::test]
+async fn a_cleanup_never_makes_the_first_change() {
+    let steps = vec![
+        Statement::OnStop(None, vec![set("it.spec.replicas", value(0))]),
+        wait(3600, op(now("it.status.readyReplicas"), Equal, value(5))),
+        set("it.spec.replicas", value(3)),
+    ];
+    let (env, _file) = environment("runbook_stop", runbook("grow-later", "Deployment", steps)).await;
+    env.deployment("checkout", 2).await;
+    let id = env.ask("grow-later deploy/checkout").await;
+    let _runner = env.runner("w1").await;
+    super::steps::paused(&env, id).await;
+    env.cancel(id).await;
+    env.ends(id, RequestState::Cancelled).await;
+    assert_eq!(env.replicas("checkout"), 2);
 }

@@ -64,7 +64,7 @@ pub async fn ask(env: &Environment, steps: Vec<Step>, flow: Flow) -> RequestId {
     env.ask_with(SCALE, plan).await
 }
 
-async fn paused(env: &Environment, id: RequestId) -> RequestView {
+pub async fn paused(env: &Environment, id: RequestId) -> RequestView {
     eventually("the run to wait", || async {
         let view = env.view(id).await;
         assert!(!view.request.state.is_final(), "{:?}", view.request.note);
@@ -347,8 +347,15 @@ async fn a_temporary_change_outlasts_a_brief_refusal_and_calls_people_after_a_lo
         eventually("the change", is_in_effect).await;
         env.practice.faults().fail_next(refusals, 403);
         env.cancel(id).await;
+        if end == RequestState::Unknown {
+            let says_so =
+                async || env.view(id).await.run?.progress.filter(|line| line.starts_with("Not undone yet"));
+            eventually("the progress line", says_so).await;
+        }
         let (state, note) = env.end(id).await;
         assert_eq!((state, env.replicas("checkout")), (end, replicas), "{note}");
+        // Cards recognise a failed undo by these words.
+        assert_eq!(note.contains(". Not undone: "), end == RequestState::Unknown, "{note}");
     }
 }
 

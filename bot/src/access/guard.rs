@@ -1,9 +1,10 @@
 //! A guard lists the permissions that a person needs to read a card, a typed line or a picture.
 //! Petrel stores the guard with the item, and [`crate::access`] checks it for every reader.
 
+use actions::catalogue;
 use actions::policy::{Access, CLUSTERS, Scope};
 use heal::incident::Group;
-use ledger::{Decision, ObjectRef, Person, Request};
+use ledger::{Decision, ObjectRef, Person, Request, Target};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -81,6 +82,13 @@ impl Guard {
         Guard { needs, asker, approvers, votes, ..Guard::default() }
     }
 
+    /// Guards the stored configuration of an object: its versions, drift, owner and timeline.
+    pub fn configuration(target: &Target) -> Guard {
+        let describe = Access::describe(target);
+        let get = Access { query: "get".into(), ..describe.clone() };
+        Guard { needs: vec![describe, get], ..Guard::default() }
+    }
+
     /// Guards an incident's alerts, events, metrics and log lines.
     pub fn incident(group: &Group) -> Guard {
         let access = incident(group);
@@ -125,6 +133,16 @@ pub fn fix(request: &Request) -> Access {
     }
 }
 
+/// The permission to read why an action has no plan. Runbooks, `drain`, `apply` and Helm can read
+/// other namespaces, and without a plan Petrel does not know which ones.
+pub fn no_plan(action: &str, target: &Target) -> Access {
+    let is_runbook = catalogue::action(action).is_some_and(|action| action.is_runbook());
+    match is_runbook || matches!(action, "drain" | "apply") || action.starts_with("helm-") {
+        true => requests(&target.cluster),
+        false => Access::describe(target),
+    }
+}
+
 /// The permission to see a cluster's name and health.
 pub fn cluster(name: &str) -> Access {
     Access { query: CLUSTERS.into(), cluster: name.into(), scope: Scope::Cluster }
@@ -151,6 +169,15 @@ mod tests {
         let all = Guard::all([access(shop.clone()).into(), own, access(shop.clone()).into()]);
         assert_eq!(all.needs, [access(payroll), access(shop)], "each once");
         assert!(Guard::all([Guard::everything(), Guard::default()]).everything);
+    }
+
+    #[test]
+    fn a_planning_error_that_can_name_other_namespaces_needs_all_of_them() {
+        let target = Target::new("prod", Some("shop"), "Deployment", "checkout");
+        assert_eq!(no_plan("scale", &target), Access::describe(&target));
+        for action in ["drain", "apply", "helm-upgrade"] {
+            assert_eq!(no_plan(action, &target), requests("prod"), "{action}");
+        }
     }
 
     #[test]

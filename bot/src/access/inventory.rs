@@ -135,8 +135,11 @@ impl App {
     ) -> Result<Card, LedgerError> {
         let watched = self.ledger.watched_clusters().await?;
         let oldest = watched.iter().filter(|one| clusters.contains(&one.cluster)).map(|one| one.at).min();
-        // Other readers of the card may not know all of several clusters.
-        let name = if let [only] = clusters { only } else { "one cluster" };
+        // Other readers of the card know only the clusters that its guard checks.
+        let name = match clusters {
+            [only] if card.guard.needs.iter().any(|access| access.cluster == *only) => only.as_str(),
+            _ => "one cluster",
+        };
         let Some(note) = oldest.and_then(|at| age_note(name, at, now)) else { return Ok(card) };
         let text = format!("{note}. {}", card.text.as_deref().unwrap_or_default());
         Ok(Card { text: Some(text.trim_end().into()), ..card })

@@ -420,13 +420,14 @@ mod tests {
         let (log, fix, past) = (Some(access("logs")), Some(access("describe")), vec![access("events")]);
         let guard = Guard { log, fix, past, ..Guard::default() };
         let [fix, reason] = FIX;
-        let fields = [LOG_OF, fix, reason, "Severity"].map(|label| (label.to_string(), "x".to_string()));
+        let fields =
+            [LOG_OF, fix, reason, "Reason", "Severity"].map(|label| (label.to_string(), "x".to_string()));
         let code = Some(Code { language: "text".into(), text: "a line".into() });
         let buttons = vec![Button { part: Some(GuardedPart::Past), ..Button::new("any", "Show", "plain") }];
         let card = Card { guard, code, buttons, fields: fields.to_vec(), ..Card::titled(Tone::Bad, "Sick") };
         for (allowed, shown, has_code) in [
             ("logs", vec![LOG_OF, "Severity"], true),
-            ("describe", vec![fix, reason, "Severity"], false),
+            ("describe", vec![fix, reason, "Reason", "Severity"], false),
             ("", vec!["Severity"], false),
         ] {
             let card = readable_parts(card.clone(), |access| access.query == allowed);

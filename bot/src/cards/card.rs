@@ -263,9 +263,10 @@ impl Card {
     /// Removes everything that belongs to a part. Stored cards keep their labels: if you rename a
     /// label, list the old one here too.
     pub fn without(mut self, part: GuardedPart) -> Card {
+        let fix = [FIX[0], FIX[1], "Reason"];
         let labels: &[&str] = match part {
             GuardedPart::Log => &[LOG_OF],
-            GuardedPart::Fix => &FIX,
+            GuardedPart::Fix => &fix,
             GuardedPart::Past => &PAST,
         };
         self.fields.retain(|(label, _)| !labels.contains(&label.as_str()));
@@ -327,7 +328,7 @@ pub const PAST: [&str; 3] = ["Changed shortly before", "Changed since", "Helped 
 /// Label of the field that names the pod of the shown log lines.
 pub const LOG_OF: &str = "Log of";
 /// Labels of the requested fix, and of the reason why no further fix follows.
-pub const FIX: [&str; 2] = ["Fix", "Reason"];
+pub const FIX: [&str; 2] = ["Fix", "Why fixes stopped"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Piece<'a> {

@@ -1,7 +1,7 @@
 //! Reads an incident from the ledger and draws its card.
 
 use crate::{
-    access::{GuardedPart, guard},
+    access::{Guard, GuardedPart, guard},
     app::App,
     cards::{
         card::{Button, Card, FIX, PAST},
@@ -35,12 +35,14 @@ pub async fn incident(
     };
     let (before, since) = timeline::changes_around_incident(&app.ledger, &incident).await?;
     let has_release = before.iter().any(|moment| moment.is_release);
-    let mut helped = Vec::new();
+    let (mut helped, mut needs) = (Vec::new(), Vec::new());
     for fix in app.ledger.helped_before(&incident).await? {
-        let target = app.ledger.view(fix.last.0).await?.map(|view| view.request.plan.target);
+        let last = app.ledger.view(fix.last.0).await?.map(|view| view.request);
+        let target = last.as_ref().map(|last| last.plan.target.clone());
         let other = other_object(&incident, target.as_ref());
         if can_apply(&fix, other, has_release) && !only_in_drill(app, &fix, target.as_ref()).await? {
             helped.push((fix, target));
+            needs.extend(last.iter().flat_map(|last| Guard::request(last).needs));
         }
     }
     let labels = app.labels(incident.group.cluster().unwrap_or_default());
@@ -50,7 +52,7 @@ pub async fn incident(
     };
     card.fields.extend(objective::budgets(app, &objective::workload(&incident.group)));
     let picture = picture::of_incident(app, &incident, &handling).await;
-    let mut card = Card { picture, ..with_past(card, &incident, [&before, &since], &helped) };
+    let mut card = Card { picture, ..with_past(card, &incident, [&before, &since], &helped, needs) };
     if let Some(silence) = silence_of(&incident.group, &app.ledger.silences(now).await?) {
         show_silence(&mut card, id, silence);
     }
@@ -177,12 +179,14 @@ fn below(mut incident: Card, request: Card) -> Card {
 }
 
 /// Puts earlier and later changes, and fixes that helped in similar incidents, at the beginning of
-/// the card. Each fix comes with the target of its last request.
+/// the card. Each fix comes with the target of its last request. `needs` are the permissions to
+/// read these requests.
 fn with_past(
     mut card: Card,
     incident: &Incident,
     changes: [&[Moment]; 2],
     helped: &[(Helped, Option<Target>)],
+    needs: Vec<Access>,
 ) -> Card {
     let line = |moment: &Moment| {
         let distance = incident.times.began.duration_since(moment.at).as_secs();
@@ -207,6 +211,7 @@ fn with_past(
     if !helped.is_empty() {
         card.guard.past.push(Access { query: "describe".into(), ..guard::incident(&incident.group) });
     }
+    card.guard.past.extend(needs);
     card.guard.past.sort();
     card.guard.past.dedup();
     card
@@ -221,7 +226,7 @@ fn only_new_tag(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{access::Guard, cards::Tone};
+    use crate::cards::Tone;
     use actions::policy::Scope;
     use jiff::SignedDuration;
     use serde_json::json;
@@ -276,7 +281,8 @@ mod tests {
         let target = |name: &str| Some(Target::new("prod", Some("shop"), "Deployment", name));
         let elsewhere = Helped { action: "rollback".into(), helped: 1, tried: 1, last };
         let helped = [(helped, target("cart")), (elsewhere, target("web"))];
-        let card = with_past(card, &incident, [&[moment], &[by_hand]], &helped);
+        let in_ops = Access::describe(&Target::new("prod", Some("ops"), "Deployment", "web"));
+        let card = with_past(card, &incident, [&[moment], &[by_hand]], &helped, vec![in_ops]);
         let fields: Vec<String> =
             card.fields.iter().map(|(label, text)| format!("{label}: {text}")).collect();
         assert_eq!(
@@ -290,6 +296,9 @@ mod tests {
             ]
         );
         let scopes: Vec<&Scope> = card.guard.past.iter().map(|access| &access.scope).collect();
-        assert_eq!(scopes, [&Scope::Namespace("shop".into()), &Scope::Cluster]);
+        assert_eq!(
+            scopes,
+            [&Scope::Namespace("ops".into()), &Scope::Namespace("shop".into()), &Scope::Cluster]
+        );
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{api::PetrelClient, output::print};
 use crate::cards::{Card, draw};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde_json::{Value, json};
 use std::{process::ExitCode, time::Duration};
@@ -35,14 +35,40 @@ pub struct CallArgs {
 
 const POLL: Duration = Duration::from_millis(300);
 
+const OPTIONS_FIRST: &str =
+    "put the options of `petrel ask` before the command: petrel ask --wait \"COMMAND\"";
+
 impl AskArgs {
-    pub async fn run(self) -> Result<ExitCode> {
+    pub async fn run(mut self) -> Result<ExitCode> {
+        self.take_late_options()?;
         let body = match self.command.as_slice() {
             [line] => json!({ "line": line }),
             words => json!({ "words": words }),
         };
-        self.call.send(&body).await
+        let code = self.call.send(&body).await?;
+        if code == ExitCode::from(2) && self.command.iter().any(|word| is_switch(word)) {
+            eprintln!("hint: {OPTIONS_FIRST}");
+        }
+        Ok(code)
     }
+
+    /// Accepts `--wait` and `--json` after a command that is one argument. After a command of
+    /// several arguments, they may belong to that command.
+    fn take_late_options(&mut self) -> Result<()> {
+        let [line, rest @ ..] = self.command.as_slice() else { return Ok(()) };
+        if !rest.iter().all(|word| is_switch(word)) {
+            ensure!(!line.contains(' '), "put the whole command inside the quotes, and {OPTIONS_FIRST}");
+            return Ok(());
+        }
+        self.call.wait |= rest.iter().any(|word| word == "--wait");
+        self.call.json |= rest.iter().any(|word| word == "--json");
+        self.command.truncate(1);
+        Ok(())
+    }
+}
+
+fn is_switch(word: &str) -> bool {
+    matches!(word, "--wait" | "--json")
 }
 
 impl CallArgs {
@@ -109,4 +135,32 @@ fn progress(card: &Card) -> String {
         step.unwrap_or_default(),
         text.unwrap_or_default()
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        ask: AskArgs,
+    }
+
+    fn parse(words: &[&str]) -> Result<AskArgs> {
+        let mut ask = Line::try_parse_from(["ask"].iter().chain(words))?.ask;
+        ask.take_late_options()?;
+        Ok(ask)
+    }
+
+    #[test]
+    fn wait_and_json_may_follow_a_quoted_command() {
+        let ask = parse(&["restart deploy/a", "--wait", "--json"]).unwrap();
+        assert_eq!(ask.command, ["restart deploy/a"]);
+        assert!(ask.call.wait && ask.call.json);
+        assert_eq!(parse(&["label", "node/a", "--key", "tier"]).unwrap().command.len(), 4);
+        let error = parse(&["restart deploy/a", "--key", "k"]).err().unwrap();
+        assert!(error.to_string().contains("before the command"), "{error}");
+    }
 }

@@ -109,10 +109,12 @@ impl AddArgs {
         };
         let admin = home.reachable(name, &self.context)?;
         let roles = account::Roles { is_read_only: self.read_only, replaces: self.replace_roles, people };
-        let (credentials, has_kept_roles) = account::create(&admin, roles)
-            .await
-            .with_context(|| format!("cannot create an account with context {}", self.context))?;
-        println!("created the account petrel/petrel with context {}", self.context);
+        let account::Account { credentials, is_new, has_kept_roles } =
+            account::create(&admin, roles)
+                .await
+                .with_context(|| format!("cannot create an account with context {}", self.context))?;
+        let verb = if is_new { "created the" } else { "found the existing" };
+        println!("{verb} account petrel/petrel with context {}", self.context);
         if has_kept_roles {
             println!("kept its existing roles; --replace-roles replaces them with the defaults");
         }
@@ -144,7 +146,13 @@ impl Remove {
         let admin = self.context.as_ref().map(|context| home.reachable(name, context)).transpose()?;
         ensure!(
             home.forget(name).await?,
-            "`petrel cluster add` has not registered a cluster {name} here; remove its [[cluster]] from petrel.toml"
+            "`petrel cluster add` has not registered a cluster {name} here, so nothing was changed. \
+             Remove its [[cluster]] from petrel.toml, or from the chart value `clusters`. \
+             To delete Petrel's token and roles in that cluster, run:\n  \
+             kubectl --context {context} -n petrel delete --ignore-not-found secret petrel-token\n  \
+             kubectl --context {context} delete --ignore-not-found clusterrolebinding,clusterrole \
+             petrel-read petrel-change petrel-impersonate",
+            context = self.context.as_deref().unwrap_or("CONTEXT")
         );
         println!("Petrel no longer uses {name}");
         if let (Some(admin), Some(context)) = (admin, &self.context) {
@@ -330,6 +338,20 @@ mod tests {
         assert!(why("us").contains("us.kubeconfig exists"));
         write("us.cluster.toml", "");
         assert!(ensure_free(&config, folder.path(), "us").is_ok(), "it was added by this command");
+    }
+
+    #[tokio::test]
+    async fn removing_a_cluster_that_was_added_by_hand_says_how_to_delete_its_token() {
+        let folder = tempfile::tempdir().unwrap();
+        let home = ConfigLocation {
+            kubeconfig: PathBuf::new(),
+            helm: None,
+            namespace: "petrel".into(),
+            release: "petrel".into(),
+            configured: Configured { config: folder.path().join("petrel.toml") },
+        };
+        let why = Remove { name: "us".into(), context: None, home }.run().await.unwrap_err().to_string();
+        assert!(why.contains("-n petrel delete --ignore-not-found secret petrel-token\n"), "{why}");
     }
 
     #[test]

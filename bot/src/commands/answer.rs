@@ -14,7 +14,7 @@ use super::{
     requests, stats, timeline, versions, volumes, waiting, why,
 };
 use crate::{
-    access::Guard,
+    access::{Guard, guard},
     app::App,
     cards::{Button, Card, Tone, draw, picture},
 };
@@ -197,6 +197,7 @@ async fn submit_change(
     // Do not suggest a command that has a secret: the suggestion would contain only a placeholder.
     let has_secret = canonical != line.canonical;
     let target = line.target.clone();
+    let needs = guard::no_plan(line.action, &target);
     let ask = match ask_from_person(&app.policy.current(), caller, line, text) {
         Ok(ask) => ask,
         Err(refusal) => return Ok(Reply::Refused(refusal)),
@@ -232,17 +233,26 @@ async fn submit_change(
             }))
         }
         Submitted::NoPlan(why) | Submitted::Nothing(why) => {
-            let card = no_plan(app, &target, &canonical, why);
+            let mut card = no_plan(app, &target, &canonical, why);
+            // In a room, the guard must not hide the reason from the caller. A reply without a room
+            // may be public: only the caller gets it, and the API then answers 422 instead of 400.
+            let is_hidden = caller.place.is_some() && app.may_query(&caller.who, &needs, caller.now).is_err();
+            let reply: fn(Card) -> Reply = if is_hidden {
+                Reply::private_error
+            } else {
+                card.guard = Guard::all([card.guard, needs.into()]);
+                Reply::public_error
+            };
             // The console shows this error next to the file.
             if has_file {
                 return Ok(Reply::private_error(card));
             }
             if has_secret {
-                return Ok(Reply::public_error(card));
+                return Ok(reply(card));
             }
             let suggested = suggest(app, &caller.who, &canonical, &card, caller.now).await;
             let suggested = suggested.map(|card| with_reasons(app, caller, card));
-            Ok(suggested.map_or_else(|| Reply::public_error(card), Reply::private_error))
+            Ok(suggested.map_or_else(|| reply(card), Reply::private_error))
         }
         // In a chat, offer a button that asks for the missing reason.
         Submitted::Refused(refusal) if refusal.needs_why() && caller.place.is_some() && !has_file => {

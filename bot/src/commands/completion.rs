@@ -104,8 +104,12 @@ pub async fn readable(
     cluster: &str,
     now: Timestamp,
 ) -> (Arc<ClusterNames>, Vec<String>) {
-    let of_person =
-        |cluster: Cluster| identity::cluster_for(&who.person, &app.policy.current(), &cluster).ok();
+    let policy = app.policy.current();
+    // Do not call a hidden cluster, because the response time would reveal that it exists.
+    if policy.hides(who, cluster, &app.labels(cluster), now) {
+        return Default::default();
+    }
+    let of_person = |cluster: Cluster| identity::cluster_for(&who.person, &policy, &cluster).ok();
     let Some(cluster) = app.clusters.get(cluster).ok().and_then(of_person) else { return Default::default() };
     let known = app.names.of(&cluster).await;
     let may_get = |namespace: &String| {

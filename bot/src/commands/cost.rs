@@ -37,11 +37,12 @@ const KINDS: [&str; 9] = [
 ];
 
 pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let (clusters, mut notes) = clusters(app, caller, line.text(CLUSTER)).await?;
+    let (clusters, mut notes, guard) = clusters(app, caller, line.text(CLUSTER)).await?;
     if clusters.is_empty() {
         let footer = (!notes.is_empty()).then(|| notes.join(" · "));
         return Ok(Reply::public(Card {
             footer,
+            guard,
             ..Card::titled(Tone::Neutral, "Petrel has not read any cluster yet")
         }));
     }
@@ -83,6 +84,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     // mistake.
     let mut nodes: Vec<&KnownObject> = objects.iter().filter(|one| one.kind == "Node").collect();
     nodes.retain(|node| namespace.is_none() && app.sees_all(&caller.who, &node.cluster, caller.now));
+    needs.extend(nodes.iter().map(|node| Access { scope: Scope::AllNamespaces, ..access(node) }));
     if let Some(namespace) = namespace {
         disks.retain(|disk| disk.namespace() == namespace);
         pods.retain(|pod| pod.namespace.as_deref() == Some(namespace));
@@ -90,7 +92,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let costs = Costs { pods, disks, nodes, usage, prices: &app.config.prices, now: caller.now };
     let by = line.text("by").unwrap_or_default();
     let index = objects.iter().map(|one| (key(one, &one.kind, &one.name), one)).collect();
-    let guard = Guard::all(needs.into_iter().map(Guard::from));
+    let guard = Guard::all(needs.into_iter().map(Guard::from).chain([guard]));
     Ok(Reply::public(Card { guard, ..costs.card(by, &index, &notes) }))
 }
 

@@ -5,11 +5,11 @@ use super::grammar::{CLUSTER, NAMESPACE, OwnLine, ParsedCommand, command_help, p
 use super::line::{ask_from_machine, context, target};
 use super::reply::{Caller, CommandResult, Reply, Stop};
 use super::versions::may_read;
-use crate::access::Guard;
+use crate::access::{Guard, guard};
 use crate::app::App;
 use crate::cards::{Button, ButtonAction, Card, Code, Table, Tone, draw};
 use actions::objects::{Named, diff};
-use actions::policy::{Access, RequestFacts};
+use actions::policy::RequestFacts;
 use ledger::{Activity, Decision, Digest, Drift, DriftFilter, ObjectVersion, Refusal, RequestId};
 use serde_json::json;
 
@@ -28,8 +28,11 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     found.retain(|drift| {
         one.is_none_or(|one| (&one.kind, &one.name) == (&drift.newest.kind, &drift.newest.name))
     });
+    let searched = filter.clusters.iter().map(|name| Guard::from(guard::cluster(name)));
+    let searched = Guard::all(searched.filter(|guard| app.may_read(&caller.who, guard, caller.now)));
     let answer = match found.as_slice() {
         [] => Card {
+            guard: searched,
             text: Some(
                 "Petrel compares objects that a request has changed, or whose configuration people accepted."
                     .into(),
@@ -75,7 +78,7 @@ fn table(found: &[Drift]) -> Card {
         table: Table::new(&header, found.iter().take(MAX_ROWS).map(row), []),
         buttons: found.iter().take(BUTTONS).enumerate().map(show).collect(),
         footer: Some("`drift KIND/NAME` shows one object. There you can accept or restore it.".into()),
-        guard: Guard::all(found.iter().map(|drift| Access::describe(&drift.target()).into())),
+        guard: Guard::all(found.iter().map(|drift| Guard::configuration(&drift.target()))),
         ..Card::titled(Tone::Waiting, format!("{} objects differ from what people approved", found.len()))
     }
 }
@@ -97,7 +100,7 @@ async fn card(app: &App, drift: &Drift) -> Result<Card, Stop> {
         ],
         request: Some(RequestId(drift.uid)),
         digest: Some(seen(drift).to_string()),
-        guard: Access::describe(&target).into(),
+        guard: Guard::configuration(&target),
         ..Card::titled(
             Tone::Waiting,
             format!("{} {} differs from version {}", target.kind, target.name, drift.approved),
@@ -190,7 +193,7 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
     let stored = app.ledger.accept_version(newest, &caller.actor, &caller.who.person, caller.now).await?;
     Ok(match stored {
         true => Reply::public(Card {
-            guard: Access::describe(&drift.target()).into(),
+            guard: Guard::configuration(&drift.target()),
             ..Card::titled(
                 Tone::Good,
                 format!(
@@ -225,6 +228,8 @@ mod tests {
             approved: 1,
         };
         let card = table(&["a", "b", "c", "d", "e", "f"].map(drift));
+        let queries: Vec<&str> = card.guard.needs.iter().map(|access| access.query.as_str()).collect();
+        assert_eq!(queries, ["describe", "get"]);
         let lines: Vec<_> = card.buttons.iter().filter_map(|button| button.line.as_deref()).collect();
         assert_eq!((lines.len(), lines[1]), (BUTTONS, "drift deployment/b -n shop -c prod-eu"));
     }

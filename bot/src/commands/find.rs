@@ -55,8 +55,9 @@ pub async fn find(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     if has_more {
         notes.insert(0, format!("Only the first {MAX_RESULTS}; add a word to narrow the search"));
     }
-    // Notes contain names of clusters, so readers need the right to see these clusters.
-    let named = clusters.iter().filter(|_| !notes.is_empty()).map(|name| guard::cluster(name));
+    // Notes name clusters, and an empty result is a statement about all of them.
+    let named =
+        clusters.iter().filter(|_| !notes.is_empty() || found.is_empty()).map(|name| guard::cluster(name));
     let needs: Vec<Access> = found.iter().map(access).chain(named).collect();
     let title = match found.len() {
         0 => format!("Nothing found for {text}"),
@@ -101,17 +102,13 @@ pub async fn owner(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult 
     let Some(object) = one(app, caller, &typed.cluster, &typed.kind, &typed.name, namespace).await? else {
         let notes = app.inventory_notes(std::slice::from_ref(&typed.cluster), caller.now).await?;
         let text = Some(notes.join(" · ")).filter(|text| !text.is_empty());
-        return Ok(Reply::public(Card {
-            text,
-            guard: Access::describe(&typed).into(),
-            ..Card::titled(Tone::Neutral, format!("There is no {typed}"))
-        }));
+        let card = Card { text, ..Card::titled(Tone::Neutral, format!("There is no {typed}")) };
+        return Ok(Reply::visible_to(app, caller, Card { guard: Guard::configuration(&typed), ..card }));
     };
     // Versions contain the configuration, so the caller also needs the right to `describe` the
     // object.
     let target = Target { namespace: object.namespace.clone(), ..typed };
-    let access = Access::describe(&target);
-    app.may_query(&caller.who, &access, caller.now)?;
+    app.may_query(&caller.who, &Access::describe(&target), caller.now)?;
     let namespace = target.namespace.as_deref();
     let above = match object.owner.as_deref().and_then(|owner| owner.split_once('/')) {
         Some((kind, name)) => one(app, caller, &target.cluster, kind, name, namespace).await?,
@@ -132,12 +129,13 @@ pub async fn owner(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult 
     fields.extend(last.first().map(|version| ("Last change".to_string(), change(version))));
     let text =
         fields.is_empty().then(|| "No label or annotation names an owner, such as `team`.".to_string());
+    let others = above.iter().chain(&around).map(|other| Guard::from(access(other)));
     let card = Card {
         text,
         fields,
         link: link(&object),
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
-        guard: access.into(),
+        guard: Guard::all(others.chain([Guard::configuration(&target)])),
         ..Card::titled(Tone::Neutral, format!("Owner of {} {}", target.kind, target.name))
     };
     Ok(Reply::public(app.with_age(card, std::slice::from_ref(&target.cluster), caller.now).await?))

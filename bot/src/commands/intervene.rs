@@ -64,7 +64,10 @@ pub async fn unblock(
     let unblocked = people::unblock(&app.healer, actor, &who.person, &group, rule, now).await?;
     Ok(match unblocked.as_slice() {
         [] => Reply::private_error(Card::titled(Tone::Bad, "No rule is blocked for this target")),
-        some => Reply::public(Card::titled(Tone::Good, format!("Unblocked: {}", some.join(", ")))),
+        some => Reply::public(Card {
+            guard: guard::incident(&group).into(),
+            ..Card::titled(Tone::Good, format!("Unblocked: {}", some.join(", ")))
+        }),
     })
 }
 

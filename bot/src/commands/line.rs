@@ -5,7 +5,7 @@ use super::grammar::{
     self, AskLine, BREAK_GLASS, OwnLine, ParseContext, ParsedCommand, QueryLine, command_help, parse,
 };
 use super::reply::{Caller, Reply, Stop};
-use crate::access::Guard;
+use crate::access::{Guard, guard::no_plan};
 use crate::app::App;
 use crate::cards::{Card, Tone};
 use crate::config::Room;
@@ -135,12 +135,13 @@ pub fn access_of(line: &QueryLine) -> Access {
 }
 
 /// Returns the permissions for reading a typed command. A command without a target can mention any
-/// object, for example in its reason, so readers need access to everything.
+/// object, for example in its reason, so readers need access to everything. The guard also covers
+/// the reason why a scheduled command has no plan.
 pub fn guard(app: &App, place: &Place, text: &str) -> Guard {
     let clusters = (app.clusters.names(), Vec::new());
     match parse(grammar::bare(text), &context(app, Some(place), &clusters)) {
         Ok(ParsedCommand::Query(line)) => access_of(&line).into(),
-        Ok(ParsedCommand::Ask(line)) => Access::describe(&line.target).into(),
+        Ok(ParsedCommand::Ask(line)) => no_plan(line.action, &line.target).into(),
         Ok(ParsedCommand::Own(_)) | Err(_) => Guard::everything(),
     }
 }

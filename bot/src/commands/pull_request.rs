@@ -7,7 +7,7 @@ use crate::app::App;
 use crate::cards::{Card, Tone};
 use actions::git;
 use jiff::Timestamp;
-use ledger::{Actor, LedgerError, Refusal, RequestId};
+use ledger::{Actor, LedgerError, PullState, Refusal, RequestId};
 use std::time::Duration;
 
 /// Maximum duration of the command. Each manifest needs several calls to the Git host.
@@ -46,7 +46,15 @@ pub async fn open(app: &App, actor: &Actor, id: RequestId, now: Timestamp) -> Re
         }
     };
     let (tone, title, text) = match opened {
-        Ok(pull) => (Tone::Good, "The pull request is open", pull.url),
+        Ok(pull) => match pull.state {
+            PullState::Open => (Tone::Good, "The pull request is open", pull.url),
+            PullState::Merged => (Tone::Good, "The pull request was merged", pull.url),
+            PullState::Closed => (
+                Tone::Neutral,
+                "The pull request was closed without a merge into the configured branch",
+                pull.url,
+            ),
+        },
         Err(why) => (Tone::Bad, "Could not open the pull request", why),
     };
     Ok(Reply::private(Card { text: Some(text), ..Card::titled(tone, title) }))

@@ -1,5 +1,7 @@
 //! The caller of a command, and Petrel's reply.
 
+use crate::access::Guard;
+use crate::app::App;
 use crate::cards::Card;
 use actions::policy::Who;
 use jiff::Timestamp;
@@ -40,6 +42,17 @@ impl Reply {
 
     pub fn private(card: Card) -> Reply {
         Reply::Private(Box::new(card))
+    }
+
+    /// Returns a public answer, or a private one if its guard would hide it from the caller. For
+    /// example, the caller may read a request in a list only because they may approve it.
+    pub fn visible_to(app: &App, caller: &Caller, card: Card) -> Reply {
+        // Without a room, the caller gets the card directly. Schedules and investigations pass it
+        // on to others, so it must keep its guard.
+        match caller.place.is_none() || app.may_read(&caller.who, &card.guard, caller.now) {
+            true => Reply::public(card),
+            false => Reply::private(Card { guard: Guard::default(), ..card }),
+        }
     }
 
     pub fn public_error(card: Card) -> Reply {

@@ -16,7 +16,7 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let filter = filter(&line.matches, &caller.who.person);
     let found = app.requests_for(&caller.who, filter, caller.now).await?;
     let none = "None. `requests --all` also shows requests that have ended.";
-    Ok(Reply::public(table(app, "Requests", &found, none).await?))
+    Ok(Reply::visible_to(app, caller, table(app, "Requests", &found, none).await?))
 }
 
 pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
@@ -39,7 +39,8 @@ pub async fn history(app: &App, caller: &Caller, line: &OwnLine) -> CommandResul
     let card =
         table(app, &format!("History of {target}"), &found, "There are no requests for this workload yet.")
             .await?;
-    Ok(Reply::public(Card { guard: access.into(), ..card }))
+    let guard = Guard::all([access.into(), card.guard.clone()]);
+    Ok(Reply::visible_to(app, caller, Card { guard, ..card }))
 }
 
 /// Finds the request with the id `<ID>`. Stops with a card if the id is ambiguous, or if the caller

@@ -8,12 +8,11 @@ use crate::access::Guard;
 use crate::app::App;
 use crate::cards::{Card, Table, Tone, draw};
 use crate::timeline::{Moment, TimelineSubject};
-use actions::policy::Access;
 use jiff::SignedDuration;
 
 pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let target = target(line)?;
-    may_read(app, caller, &target).await?;
+    let own = may_read(app, caller, &target).await?;
     let since = line.matches.get_one::<SignedDuration>("since").copied().unwrap_or_default();
     let now = caller.now;
     let moments = app.timeline_for(&caller.who, &TimelineSubject::of(&target), now - since, now).await?;
@@ -21,7 +20,6 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
         vec![draw::time(moment.at), moment.text.clone(), moment.by.clone().unwrap_or_default()]
     };
     let links = moments.iter().map(|moment| moment.link.clone().unwrap_or_default());
-    let own = Guard::from(Access::describe(&target));
     let card = Card {
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
         text: moments.is_empty().then(|| "Petrel recorded nothing in this period.".into()),

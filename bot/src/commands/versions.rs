@@ -3,6 +3,7 @@
 use super::grammar::OwnLine;
 use super::line::target;
 use super::reply::{Caller, CommandResult, Reply, Stop};
+use crate::access::Guard;
 use crate::app::App;
 use crate::cards::{Card, Code, Table, Tone, draw};
 use actions::objects::diff;
@@ -13,26 +14,27 @@ const MAX_VERSIONS: u32 = 30;
 
 pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let target = target(line)?;
-    may_read(app, caller, &target).await?;
+    let guard = may_read(app, caller, &target).await?;
     let number = |name| line.matches.get_one::<u32>(name).copied();
     let card = match (number("version"), number("other")) {
         (Some(old), Some(new)) => compare(app, &target, old, new).await?,
         (Some(new), None) => compare(app, &target, new - 1, new).await?,
         (None, _) => list(app, caller, &target).await?,
     };
-    let card = app.with_age(card, std::slice::from_ref(&target.cluster), caller.now).await?;
     let cluster = Some(draw::badge(&target.cluster, &app.labels(&target.cluster)));
-    Ok(Reply::public(Card { cluster, guard: Access::describe(&target).into(), ..card }))
+    let card = Card { cluster, guard: Guard::all([guard, card.guard.clone()]), ..card };
+    let card = app.with_age(card, std::slice::from_ref(&target.cluster), caller.now).await?;
+    Ok(Reply::visible_to(app, caller, card))
 }
 
 /// Checks whether the caller may read an object. Fails if the policy or the cluster hides the
-/// object from them.
-pub async fn may_read(app: &App, caller: &Caller, target: &Target) -> Result<(), Refusal> {
+/// object from them. Returns the guard that checks the same for other readers.
+pub async fn may_read(app: &App, caller: &Caller, target: &Target) -> Result<Guard, Refusal> {
     let Caller { who, now, .. } = caller;
     app.may_query(who, &Access::describe(target), *now)?;
     let Target { cluster, namespace, kind, name, .. } = target;
     match app.may_get(who, cluster, kind, namespace.as_deref(), name, *now).await {
-        true => Ok(()),
+        true => Ok(Guard::configuration(target)),
         false => Err(Refusal::Policy { reason: "The cluster does not let you read this object.".into() }),
     }
 }
@@ -63,6 +65,7 @@ async fn list(app: &App, caller: &Caller, target: &Target) -> Result<Card, Stop>
             "`versions {kind}/{name} {newest}` shows a version, `restore {kind}/{name} VERSION` goes back to it. \
              The revisions for `rollback --to` have other numbers, which `describe` lists."
         )),
+        guard: Guard::all(requests.iter().map(Guard::request)),
         ..Card::titled(Tone::Neutral, title)
     })
 }

@@ -3,8 +3,8 @@
 use super::find::link;
 use super::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use super::reply::{Caller, CommandResult, Reply};
-use crate::access::Guard;
 use crate::access::inventory::access;
+use crate::access::{Guard, guard};
 use crate::app::App;
 use crate::cards::{Card, Table, Tone};
 use crate::config::Prices;
@@ -47,7 +47,7 @@ impl Volume<'_> {
 }
 
 pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let (clusters, notes) = clusters(app, caller, line.text(CLUSTER)).await?;
+    let (clusters, notes, guard) = clusters(app, caller, line.text(CLUSTER)).await?;
     let filter = InventoryFilter {
         clusters: clusters.clone(),
         kinds: ["PersistentVolume", "PersistentVolumeClaim"].map(String::from).to_vec(),
@@ -68,26 +68,28 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     }
     let is_orphaned = line.matches.get_flag("orphaned");
     all.retain(|one| one.idle_since.is_some() || !is_orphaned);
-    Ok(Reply::public(card(all, is_orphaned, notes, &app.config.prices)))
+    let card = card(all, is_orphaned, notes, &app.config.prices);
+    Ok(Reply::public(Card { guard: Guard::all([guard, card.guard.clone()]), ..card }))
 }
 
-/// Returns the clusters that the caller may see, or only the cluster `named`, and notes about
-/// missing data. Omits clusters without a complete list of pods, where used volumes would look
-/// idle.
+/// Returns the clusters that the caller may see, or only the cluster `named`, notes about missing
+/// data, and the guard for the names of these clusters. Omits clusters without a complete list of
+/// pods, where used volumes would look idle.
 pub(super) async fn clusters(
     app: &App,
     caller: &Caller,
     named: Option<&str>,
-) -> Result<(Vec<String>, Vec<String>), LedgerError> {
+) -> Result<(Vec<String>, Vec<String>, Guard), LedgerError> {
     let mut clusters = app.clusters_for(&caller.who, caller.now).0;
     clusters.retain(|name| named.is_none_or(|named| named == name));
     let notes = app.inventory_notes(&clusters, caller.now).await?;
+    let guard = Guard::all(clusters.iter().map(|name| guard::cluster(name).into()));
     let watched = app.ledger.watched_clusters().await?;
     clusters.retain(|name| {
         let mut complete = watched.iter().filter(|one| !one.missing.iter().any(|kind| kind == "Pod"));
         complete.any(|one| one.cluster == *name)
     });
-    Ok((clusters, notes))
+    Ok((clusters, notes, guard))
 }
 
 /// Lists each disk once, most expensive first.

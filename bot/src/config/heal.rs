@@ -34,7 +34,7 @@ pub enum IntakeKind {
     Alertmanager,
     /// The webhook format of Grafana's contact points.
     Grafana,
-    /// CloudEvents 1.0 in structured or binary mode.
+    /// CloudEvents 1.0 in structured mode. An intake with a token also accepts binary mode.
     CloudEvents,
     /// Findings from agents of log patrol.
     Patrol,
@@ -54,14 +54,15 @@ impl IntakeKind {
     }
 }
 
-/// The authentication method of an intake.
+/// The authentication method of an intake. Each of its secrets is valid, so that people can replace
+/// a secret without losing alerts.
 #[derive(Clone, Debug)]
 pub enum Proof {
     /// A token in the header `Authorization: Bearer <token>`.
-    Token(SecretString),
+    Token(Vec<SecretString>),
     /// An HMAC-SHA256 signature of the body, in the header `X-Hub-Signature-256: sha256=<hex>` or
     /// in Grafana's header `X-Grafana-Alerting-Signature: <hex>`.
-    Hmac(SecretString),
+    Hmac(Vec<SecretString>),
 }
 
 #[derive(Clone, Debug, Default)]
@@ -101,6 +102,11 @@ impl RawHeal {
     }
 }
 
+/// Splits a text with one secret per line.
+fn lines(text: SecretString) -> Vec<SecretString> {
+    text.expose_secret().lines().map(str::trim).filter(|line| !line.is_empty()).map(Into::into).collect()
+}
+
 pub(super) fn intakes(
     raw: Vec<RawIntake>,
     clusters: &BTreeSet<&str>,
@@ -127,8 +133,8 @@ pub(super) fn intakes(
             if let Some(cluster) = raw.clusters.iter().find(|cluster| !clusters.contains(cluster.as_str())) {
                 return Err(format!("{table} clusters: there is no [[cluster]] named {cluster}"));
             }
-            let token = from.secret(&table, "token", raw.token_file, raw.token_env)?;
-            let hmac = from.secret(&table, "hmac", raw.hmac_file, raw.hmac_env)?;
+            let token = from.secret(&table, "token", raw.token_file, raw.token_env)?.map(lines);
+            let hmac = from.secret(&table, "hmac", raw.hmac_file, raw.hmac_env)?.map(lines);
             let proof = match (token, hmac) {
                 (Some(token), None) => Proof::Token(token),
                 (None, Some(key)) => Proof::Hmac(key),
@@ -146,8 +152,8 @@ pub(super) fn intakes(
             if raw.kind == IntakeKind::Otlp && matches!(proof, Proof::Hmac(_)) {
                 return Err(format!("{table}: OpenTelemetry cannot sign messages; use token_file or token_env"));
             }
-            let (Proof::Token(text) | Proof::Hmac(text)) = &proof;
-            if text.expose_secret().chars().count() < TOKEN_CHARS {
+            let (Proof::Token(secrets) | Proof::Hmac(secrets)) = &proof;
+            if secrets.iter().any(|secret| secret.expose_secret().chars().count() < TOKEN_CHARS) {
                 return Err(format!("{table}: the secret is too short; create one with `openssl rand -hex 16`"));
             }
             let per_minute = raw.per_minute.unwrap_or(PER_MINUTE);

@@ -7,12 +7,15 @@ use crate::cards::{Card, Tone, draw};
 use actions::policy::Access;
 use actions::{catalogue, gate::Submitted};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Ask, Decision, LedgerError, Related, Request, RequestId, Target, Ticker};
+use ledger::{Ask, Decision, EntryFilter, LedgerError, Related, Request, RequestId, Target, Ticker};
+use serde_json::json;
 use std::{collections::HashSet, time::Duration};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time after the end of a change in which Petrel still requests it on the next cluster.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
+/// The kind of the audit log entry for a change that does not continue on the next cluster.
+const STOPPED: &str = "then.stopped";
 
 pub async fn work(app: App) {
     app.ledger.alone("next_cluster", &app.worker, app.stop.cancelled(), |_| ask_regularly(&app)).await;
@@ -28,7 +31,8 @@ async fn ask_regularly(app: &App) {
     }
 }
 
-async fn ask_all(app: &App, done: &mut HashSet<RequestId>, now: Timestamp) -> Result<(), LedgerError> {
+/// Continues each change that has succeeded recently and is not in `done`.
+pub async fn ask_all(app: &App, done: &mut HashSet<RequestId>, now: Timestamp) -> Result<(), LedgerError> {
     for request in app.ledger.ended_since(now - PATIENCE).await? {
         if request.has_succeeded && !done.contains(&request.id) {
             ask_next(app, &request, now).await?;
@@ -38,19 +42,33 @@ async fn ask_all(app: &App, done: &mut HashSet<RequestId>, now: Timestamp) -> Re
     Ok(())
 }
 
-/// Requests the change on the next cluster. Repeated calls create only one request.
+/// Requests the change on the next cluster. Repeated calls create only one request, and none
+/// after the change has stopped.
 async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), LedgerError> {
     let Some(ask) = next(&request.ask, &format!("then {}", request.id)) else { return Ok(()) };
     let (place, cluster) = (ask.place.clone(), ask.target.cluster.clone());
     // The reason for a failure can name objects of the next cluster.
-    let guard = Guard::all([Guard::request(request), Access::describe(&ask.target).into()]);
-    let why = match app.gate.submit(ask, &Related::Nothing, now).await? {
-        Submitted::Request { request, .. } => match request.decision {
-            Decision::Refuse { reason, .. } => reason,
-            Decision::Allow { .. } | Decision::Needs { .. } => return Ok(()),
-        },
-        Submitted::NoPlan(why) | Submitted::Nothing(why) => why,
-        Submitted::Refused(refusal) => refusal.to_string(),
+    let here = Guard::request(request);
+    let there =
+        here.needs.iter().map(|access| Guard::from(Access { cluster: cluster.clone(), ..access.clone() }));
+    let guard = Guard::all(there.chain([here.clone(), Access::describe(&ask.target).into()]));
+    let (kind, id) = (Some(STOPPED.to_string()), Some(request.id));
+    let filter = EntryFilter { request: id, kind, limit: 1, ..EntryFilter::default() };
+    let why = if app.ledger.entries(&filter).await?.is_empty() {
+        let why = match app.gate.submit(ask, &Related::Nothing, now).await? {
+            Submitted::Request { request, .. } => match request.decision {
+                Decision::Refuse { reason, .. } => reason,
+                Decision::Allow { .. } | Decision::Needs { .. } => return Ok(()),
+            },
+            Submitted::NoPlan(why) | Submitted::Nothing(why) => why,
+            Submitted::Refused(refusal) => refusal.to_string(),
+        };
+        // Leave out the reason, because all readers of the first request see this entry.
+        app.ledger.record(STOPPED, "petrel", id, &json!({ "cluster": cluster }), now).await?;
+        why
+    } else {
+        // People see this text only if Petrel crashed before it posted the card.
+        "Request the change there if it is still needed.".to_string()
     };
     tracing::info!(request.id = %request.id, cluster, why, "the change does not continue on the next cluster");
     if let Some(place) = place {
@@ -85,7 +103,6 @@ fn next(ask: &Ask, key: &str) -> Option<Ask> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn the_next_request_is_the_same_for_the_next_cluster() {

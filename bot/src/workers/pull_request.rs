@@ -22,14 +22,24 @@ pub async fn work(app: App) {
 
 async fn look(app: &App, merge: &Actor, now: Timestamp) -> Result<(), LedgerError> {
     for (id, known) in app.ledger.due_pull_requests().await? {
-        let state = match git::look(&app.config.git, &known).await {
-            Ok(pull) if pull.state == PullState::Open => continue,
-            Ok(pull) => pull.state,
+        let (pull, merged_at) = match git::look(&app.config.git, &known).await {
+            Ok((pull, _)) if pull.state == PullState::Open => continue,
+            Ok(found) => found,
             Err(error) => {
                 tracing::warn!(error, request.id = %id, "cannot read a pull request; trying again");
                 continue;
             }
         };
+        let state = pull.state;
+        // Do not store the merge yet, so that the pull request is checked again.
+        if let Some(merged_at) = merged_at
+            && let Some(view) = app.ledger.view(id).await?
+            && view.request.plan.temporary_until(&view.steps).is_some()
+            && let Ok(cluster) = app.clusters.get(&view.request.plan.target.cluster)
+            && git::is_flux_behind(&app.config.git, &cluster, &view.request, &pull, merged_at).await
+        {
+            continue;
+        }
         // Store the state first, because the run reads it before it undoes the change.
         app.ledger.keep_pull_request(id, &PullRequest { state, ..known }, merge.as_str(), now).await?;
         let view = app.ledger.view(id).await?;

@@ -144,7 +144,7 @@ pub async fn run(
     ask.why = ask.why.or_else(|| Some(format!("schedule {}", scheduled.name)));
     let renewed = match next(&earlier, &scheduled.actor, now) {
         ScheduleAction::Skip(why) => {
-            tracing::debug!(schedule = scheduled.name, why, "skipped a scheduled command");
+            tracing::info!(schedule = scheduled.name, why, "skipped a scheduled command");
             return Ok(());
         }
         ScheduleAction::Ask => None,

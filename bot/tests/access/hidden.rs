@@ -5,16 +5,21 @@ use crate::{
     browser::Browser,
     environment::{self, Environment, actor, ops},
 };
-use actions::{catalogue::catalogue, policy::PolicyHandle, query::queries};
+use actions::{
+    catalogue::catalogue,
+    policy::{PolicyHandle, Scope},
+    query::queries,
+};
 use bot::{
     cards::{Card, Tone, draw},
-    commands::grammar::OwnCommand,
+    commands::{grammar::OwnCommand, reply::Reply},
     config::AgentLimits,
     interfaces::{mcp::agent::Agent, platform::ConsoleRooms},
     serve,
     workers::outbox,
 };
-use ledger::Place;
+use jiff::Timestamp;
+use ledger::{ObjectRef, PatchKind, Place, Plan, Related, Request, RequestId, Step, testing};
 use serde_json::json;
 use std::sync::Arc;
 
@@ -91,6 +96,82 @@ async fn events_of_an_object_are_shown_only_to_people_who_may_read_events() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn readers_of_an_answer_need_the_rights_for_everything_in_it() {
+    let rule = r#"{ name = "no payroll", action = "query", decide = "refuse",
+        when = '"sre" in actor.groups && target.namespace == "payroll"' }, { name = "one of sre""#;
+    let policy = POLICY.replace("action == \"logs\"", "action == \"get\"");
+    let policy = policy.replace(r#"{ name = "one of sre""#, rule);
+    let env = Environment::under(&policy, "access_answers", CONFIG).await;
+    env.is_known().await;
+    let is_for = async |person: &str, card: &Card| {
+        let who = env.app.gate.who(&actor(person)).await.unwrap().unwrap();
+        env.app.may_read(&who, &card.guard, Timestamp::now())
+    };
+    for (line, stranger) in [
+        ("versions deploy/checkout", "lea"),
+        ("timeline deploy/checkout", "lea"),
+        ("owner deploy/checkout", "lea"),
+        ("owner deploy/nothing", "lea"),
+        ("drift", "eve"),
+        ("find nothing", "eve"),
+        ("volumes -n nothing", "eve"),
+    ] {
+        let card = env.answer("ann", line, &[]).await;
+        assert!(is_for("ann", &card).await && !is_for(stranger, &card).await, "{line}: {:?}", card.guard);
+    }
+
+    let object = ObjectRef::new("apps/v1", "Deployment", Some("payroll"), "salaries");
+    let steps = vec![Step::Patch { object, kind: PatchKind::Merge, body: json!({}) }];
+    let plan = Plan { steps, ..testing::plan("checkout") };
+    let (ask, shown) = (testing::ask("checkout"), testing::shown(&plan));
+    let request =
+        Request::new(RequestId::new(), ask, shown, testing::needs(1), "test".into(), Timestamp::now());
+    env.app.ledger.submit(&request, &plan, &[], &Related::Nothing).await.unwrap();
+    let guard = env.answer("ann", "history deploy/checkout", &["(1)"]).await.guard;
+    assert!(guard.needs.iter().any(|access| access.scope == Scope::of(Some("payroll"))), "{guard:?}");
+    // Bob may read this request only because he may approve it.
+    for line in ["history deploy/checkout", "requests"] {
+        let Reply::Private(card) = env.reply("bob", line).await else { panic!("{line} is not private") };
+        assert!(card.title.contains("(1)") && is_for("bob", &card).await, "{card:#?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollback_warns_about_an_incident_only_if_the_requester_may_read_it() {
+    let policy = r#"
+person = [
+    { name = "ann", identities = ["console:ann"], groups = ["sre"] },
+    { name = "eve", identities = ["console:eve"], groups = ["guests"] },
+]
+rule = [
+    { name = "no events", action = "query", when = 'action == "events" && "guests" in actor.groups', decide = "refuse" },
+    { name = "the rest", action = "*", decide = "allow" },
+]
+"#;
+    let env = Environment::under(policy, "access_rollback", environment::ROOM).await;
+    env.is_known().await;
+    let release = async |image: &str, revision: u32| {
+        let mut checkout = env.object("apps/v1", "Deployment", "checkout");
+        checkout["spec"]["template"]["spec"]["containers"][0]["image"] = image.into();
+        env.apply(checkout);
+        env.answer("ann", "describe deploy/checkout", &[format!("{revision}: {image}").as_str()]).await;
+    };
+    release("shop/checkout:broken", 2).await;
+    env.incident().await;
+    // Kubernetes stores the creation time of a revision in whole seconds.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    release("shop/checkout:fixed", 3).await;
+    for (person, is_warned) in [("ann", true), ("eve", false)] {
+        let said = env.said(person, "rollback deploy/checkout --dry-run").await;
+        let filter = ledger::RequestFilter { limit: 1, ..Default::default() };
+        let request = env.app.ledger.requests(&filter).await.unwrap().pop().expect(&said);
+        assert_eq!(request.ask.person.0, person, "{said}");
+        let notes = &request.plan.blast.notes;
+        assert_eq!(notes.iter().any(|note| note.contains("an incident began")), is_warned, "{notes:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_its_author_sees_a_refused_command() {
     let rule = r#"{ name = "no", action = ["restart", "scale"], decide = "refuse",
         when = 'action == "restart" || plan.pods > 0' },
@@ -127,4 +208,15 @@ async fn an_open_page_of_a_room_ends_when_its_reader_leaves_the_groups_of_the_ro
     assert!(app.policy.reload().unwrap());
     say("second").await;
     assert!(!live.rest().await.contains("second"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_policy_page_hides_identities_that_name_a_hidden_cluster() {
+    let policy = POLICY.replace("\"console:bob\"", "\"console:bob\", \"kubernetes:prod-eu:bob\"");
+    let env = Environment::under(&policy, "access_identities", CONFIG).await;
+    for (person, is_shown) in [("ann", true), ("eve", false)] {
+        let page = sign_in(&env, person).await.get("/policy").await.text;
+        assert!(page.contains("console:bob"), "{page}");
+        assert_eq!(page.contains("kubernetes:prod-eu"), is_shown, "{person}");
+    }
 }

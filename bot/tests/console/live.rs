@@ -71,6 +71,7 @@ async fn every_page_has_news_about_own_requests_until_the_room_is_read() {
     let has_news =
         async |browser: &Browser| browser.get("/help").await.text.contains("<strong>Denied by bob:");
     eventually("news for ann", async || has_news(&ann).await).await;
+    assert!(ann.get("/help").await.text.contains("(“not now”)</a>"), "the news has bob's reason");
     assert!(!has_news(&bob).await);
     ann.get("/rooms/ops").await;
     assert!(!has_news(&ann).await);

@@ -1,6 +1,10 @@
 # Alert rules about Petrel itself, for any Prometheus that scrapes /metrics. The chart's value
 # monitoring.alerts installs them for the Prometheus operator. Most gauges come from the shared
 # database, so all replicas report the same values.
+#
+# If one Prometheus scrapes several installations, add a selector such as {namespace="petrel"} to
+# each metric. Otherwise one installation hides that another is down. The chart adds it if
+# monitoring.serviceMonitor is set.
 groups:
   # The service levels: Petrel answers within 3 s, starts changes within 1 s, and knows each result.
   - name: petrel-service-levels
@@ -57,6 +61,15 @@ groups:
           summary: Approved changes do not start
           description: "{{ $value }} changes wait for a worker. Raise the chart value `replicas` or [runner] concurrency, or look for changes that hang."
 
+      # One connection is enough. Only one replica connects to Discord.
+      - alert: PetrelChatDisconnected
+        expr: max by (platform) (petrel_chat_connected) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Petrel has no connection to {{ $labels.platform }}"
+          description: "No replica has a WebSocket connection to this chat, so Petrel misses commands and clicks. Petrel's log says why. The console still works."
+
       - alert: PetrelCardsNotDelivered
         expr: min_over_time(max(petrel_undelivered_cards)[10m:30s]) > 0
         for: 5m
@@ -72,13 +85,31 @@ groups:
           summary: A room does not take messages
           description: "Petrel stopped trying to deliver {{ $value }} cards within a day. `petrel check` names the room and the reason."
 
+      # These refusals lose alerts of an authenticated sender.
+      # A series begins at 1, which `increase` does not count. The second part finds new series.
       - alert: PetrelIntakeRefuses
-        expr: sum by (intake, outcome) (increase(petrel_intake_refused_total[15m])) > 0
-        for: 15m
+        expr: |
+          sum by (intake, outcome) (
+            increase(petrel_intake_refused_total{outcome=~"cluster|malformed|size|slow"}[15m]) > 0
+            or (
+              petrel_intake_refused_total{outcome=~"cluster|malformed|size|slow"}
+              unless last_over_time(petrel_intake_refused_total[1d] offset 15m)
+            )
+          )
         labels: {severity: warning}
         annotations:
           summary: "Petrel refuses alerts of the intake {{ $labels.intake }}"
-          description: "Reason: {{ $labels.outcome }}. Until this is corrected, these alerts open no incidents."
+          description: "Reason: {{ $labels.outcome }}. Petrel refused a message in the last 15 minutes. Its alerts open no incidents unless the sender repeats them. Petrel's log has details."
+
+      # Anybody can cause a 401, and senders retry after 429 and 503. So these refusals must last for
+      # about 15 minutes. The range covers Alertmanager's `group_interval` of 5 minutes.
+      - alert: PetrelIntakeKeepsRefusing
+        expr: sum by (intake, outcome) (increase(petrel_intake_refused_total{outcome!~"cluster|malformed|size|slow"}[7m])) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: "Petrel keeps refusing messages for the intake {{ $labels.intake }}"
+          description: "Reason: {{ $labels.outcome }}. If the messages come from your sender, its alerts open no incidents. Petrel's log has details."
 
       - alert: PetrelAlertsWait
         expr: min_over_time(max(petrel_waiting_events)[5m:30s]) > 0
@@ -87,6 +118,14 @@ groups:
         annotations:
           summary: Alerts are received but not processed
           description: "{{ $value }} events have not become incidents for minutes. Look at Petrel's log."
+
+      # Petrel retries every 30 s, so a single failure raises no alert.
+      - alert: PetrelCannotPage
+        expr: sum(increase(petrel_pager_failures_total[5m])) > 2
+        labels: {severity: critical}
+        annotations:
+          summary: Petrel cannot page people
+          description: "The paging service does not accept Petrel's events, so nobody may know about an incident. `incidents` lists them. Petrel's log says why paging fails."
 
       - alert: PetrelHealingBlocked
         expr: max(petrel_blocked_rules) > 0

@@ -317,7 +317,7 @@ spec:
                     - target
                     type: object
                   elasticsearch-rebuild-node:
-                    description: Delete a node with its disk, and let it copy its shards again
+                    description: Delete a node with its disk. Indices without replicas lose data
                     properties:
                       target:
                         description: The target in the namespace of this object, such as deploy/checkout
@@ -710,6 +710,9 @@ spec:
                   node-remove:
                     description: Move the pods off nodes, and delete the nodes (Cluster API or Karpenter)
                     properties:
+                      force:
+                        description: Also evict pods that have emptyDir data or no controller
+                        type: boolean
                       target:
                         description: The target in the namespace of this object, such as deploy/checkout
                         type: string
@@ -719,6 +722,9 @@ spec:
                   node-reset:
                     description: Take machines out of the cluster, and clean them up (Kubespray)
                     properties:
+                      force:
+                        description: Also evict pods that have emptyDir data or no controller
+                        type: boolean
                       machines:
                         description: Names in the inventory, separated by commas
                         type: string

@@ -87,8 +87,21 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- if .Values.operations.enabled }}
 {{- $_ := set $merged "operations" (dict "listen" "0.0.0.0:9443" "clusters" (list (include "petrel.own-cluster" .)) "cert_file" "operations.crt" "key_file" "operations.key" "token_file" "operations.token") }}
 {{- end }}
-{{- /* Helm reads integers as floats, such as 5.0, which petrel.toml does not accept. */ -}}
-{{ regexReplaceAll "(?m)^(\\s*[A-Za-z0-9_-]+ = -?[0-9]+)\\.0$" ($merged | toToml) "${1}" }}
+{{- include "petrel.integers" $merged }}
+{{- $merged | toToml }}
+{{- end }}
+
+{{/* Converts whole numbers in all tables to integers, in place. Helm reads them as floats, such as 5.0 or 1.2e+07, which petrel.toml does not accept. */}}
+{{- define "petrel.integers" -}}
+{{- range $key, $value := . }}
+{{- if or (kindIs "map" $value) (kindIs "slice" $value) }}
+{{- include "petrel.integers" $value }}
+{{- else if and (kindIs "map" $) (kindIs "float64" $value) }}
+{{- if eq $value (float64 (int64 $value)) }}
+{{- $_ := set $ $key (int64 $value) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "petrel.policy" -}}

@@ -21,7 +21,18 @@ metadata:
   name: {{ $name }}
   labels: {{- toYaml $labels | nindent 4 }}
 spec:
-  {{- .Files.Get "files/alerts.yaml" | nindent 2 }}
+  {{- $alerts := .Files.Get "files/alerts.yaml" | fromYaml }}
+  {{- /* Watch only this installation. The ServiceMonitor gives each metric the label `namespace`. */}}
+  {{- if .Values.monitoring.serviceMonitor }}
+  {{- $selector := printf "${1}{namespace=%q,${3}}" .Release.Namespace }}
+  {{- range $alerts.groups }}
+  {{- range .rules }}
+  {{- $_ := set . "expr" (regexReplaceAll "(petrel_\\w+)(\\{([^}]*)\\})?" .expr $selector | replace ",}" "}") }}
+  {{- $_ := set .labels "namespace" $.Release.Namespace }}
+  {{- end }}
+  {{- end }}
+  {{- end }}
+  {{- toYaml $alerts | nindent 2 }}
 {{- end }}
 {{- if .Values.monitoring.dashboard }}
 ---

@@ -12,7 +12,8 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
-  labels: {{- include "petrel.labels" . | nindent 4 }}
+  # No labels with a version. After a restore, kubectl would own them, and Helm 4 could not upgrade.
+  labels: {{- include "petrel.selector" . | nindent 4 }}
 data: {{- toYaml $files | nindent 2 }}
 ---
 apiVersion: v1

@@ -3,7 +3,6 @@
 use crate::event::{Event, Evidence, Fingerprint, Origin, Severity, State, Subject, Workload};
 use actions::owner::PodPlacement;
 use actions::watcher::{CONTROLLERS, ObjectProblem, ProblemChange, ProblemKey, ProblemKind};
-use jiff::Timestamp;
 use ledger::NewEvent;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -48,7 +47,7 @@ fn part_label(key: &ProblemKey) -> (String, &str) {
 
 /// Converts a change of a problem to an event. `epoch` is the epoch of the watcher's lease. With a
 /// new epoch, the event is not a duplicate, even if an earlier watcher reported the same problem.
-pub fn event(cluster: &str, change: &ProblemChange, epoch: i64, now: Timestamp) -> Event {
+pub fn event(cluster: &str, change: &ProblemChange, epoch: i64) -> Event {
     let (problem, state) = match change {
         ProblemChange::Began(problem) => (problem, State::Firing),
         ProblemChange::Ended(problem) => (problem, State::Resolved),
@@ -75,9 +74,6 @@ pub fn event(cluster: &str, change: &ProblemChange, epoch: i64, now: Timestamp) 
     let identifying = identifying.map(|(label, value)| (label.as_str(), value.as_str()));
     let fingerprint = Fingerprint::new(Origin::Event, name, cluster, identifying);
     let workload = home.workload.as_ref();
-    // Round down to whole seconds, like Kubernetes timestamps. Otherwise this problem could seem to
-    // end after the next problem starts.
-    let second = Timestamp::from_second(now.as_second()).unwrap_or(now);
     let word = if state == State::Firing { "began" } else { "ended" };
     Event {
         id: format!("{fingerprint}/{}/{word}/{epoch}", since.as_second()),
@@ -87,7 +83,9 @@ pub fn event(cluster: &str, change: &ProblemChange, epoch: i64, now: Timestamp) 
         severity: severity(key.kind),
         state,
         started: *since,
-        ended: (state == State::Resolved).then_some(second.max(*since)),
+        // The real end is unknown. A watcher that catches up sees it late, and the problem may have
+        // begun again since.
+        ended: None,
         subject: Subject {
             cluster: Some(cluster.into()),
             namespace: named(&key.namespace),
@@ -136,6 +134,8 @@ pub fn new_event(event: Event) -> NewEvent {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::incident::{Alert, Change};
+    use jiff::Timestamp;
     use std::collections::BTreeSet;
 
     fn problems() -> Vec<ObjectProblem> {
@@ -162,16 +162,28 @@ mod tests {
     #[test]
     fn the_next_watcher_gets_the_problems_back_from_their_events() {
         for expected in problems() {
-            let event = event("prod", &ProblemChange::Began(expected.clone()), 1, Timestamp::now());
+            let event = event("prod", &ProblemChange::Began(expected.clone()), 1);
             assert_eq!(problem(&event), Some(expected));
         }
     }
 
     #[test]
+    fn a_problem_that_began_again_is_active_after_the_watcher_catches_up() {
+        let first = problems().remove(0);
+        let second = ObjectProblem { since: Timestamp::from_second(1_800_000_060).unwrap(), ..first.clone() };
+        let now = Timestamp::from_second(1_800_000_600).unwrap();
+        let reported = |change: ProblemChange| event("prod", &change, 1);
+        let (alert, _) = Alert::first(&reported(ProblemChange::Began(first.clone())), now);
+        let (alert, change) = alert.apply_event(&reported(ProblemChange::Ended(first)), now);
+        assert_eq!(change, Change::Over);
+        let (_, change) = alert.apply_event(&reported(ProblemChange::Began(second)), now);
+        assert_eq!(change, Change::Began);
+    }
+
+    #[test]
     fn the_events_about_the_start_and_the_end_of_a_problem_have_the_same_fingerprint() {
-        let now = Timestamp::from_second(1_800_000_030).unwrap();
         for problem in problems() {
-            let began = event("prod", &ProblemChange::Began(problem.clone()), 1, now);
+            let began = event("prod", &ProblemChange::Began(problem.clone()), 1);
             let moved = match problem.key.kind.is_of_node() {
                 true => problem.clone(),
                 false => ObjectProblem {
@@ -179,19 +191,18 @@ mod tests {
                     ..problem.clone()
                 },
             };
-            let ended = event("prod", &ProblemChange::Ended(moved), 1, now);
-            let again = event("prod", &ProblemChange::Began(problem), 2, now);
+            let ended = event("prod", &ProblemChange::Ended(moved), 1);
+            let again = event("prod", &ProblemChange::Began(problem), 2);
             assert_eq!(began.fingerprint, again.fingerprint);
             assert_ne!(
                 new_event(began.clone()).key,
                 new_event(again).key,
                 "the next watcher can report it again"
             );
-            assert_eq!((began.fingerprint, ended.ended), (ended.fingerprint, Some(now)));
+            assert_eq!(began.fingerprint, ended.fingerprint);
             assert_ne!(new_event(began).key, new_event(ended).key);
         }
-        let fingerprint =
-            |problem| event("prod", &ProblemChange::Began(problem), 1, now).fingerprint.to_string();
+        let fingerprint = |problem| event("prod", &ProblemChange::Began(problem), 1).fingerprint.to_string();
         let fingerprints: BTreeSet<String> = problems().into_iter().map(fingerprint).collect();
         assert_eq!(fingerprints.len(), ProblemKind::ALL.len(), "each problem has its own fingerprint");
     }

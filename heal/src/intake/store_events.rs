@@ -38,7 +38,7 @@ pub async fn store_events(
         );
     }
     let events: Vec<NewEvent> =
-        batch.events.into_iter().map(|event| new_event(intake, has_ids, event)).collect();
+        batch.events.into_iter().map(|event| new_event(intake, has_ids, event, now)).collect();
     let new = match events.is_empty() {
         true => 0,
         false => healer.ledger.receive_events(intake, &events, now).await?,
@@ -74,11 +74,12 @@ fn without_secrets(mut event: Event) -> Event {
 }
 
 /// Adds an idempotency key, by which the database recognises a repeated event.
-fn new_event(intake: &str, has_ids: bool, event: Event) -> NewEvent {
+/// Replaces times in the future with `now`, because later events would look old after them (G11).
+fn new_event(intake: &str, has_ids: bool, event: Event, now: Timestamp) -> NewEvent {
     // Use the id from before secrets were hidden, because ids that differ only in a secret belong
     // to different events.
     let id = event.id.clone();
-    let event = without_secrets(event);
+    let mut event = without_secrets(event);
     let mut hash = Sha256::new();
     for part in [intake.as_bytes(), id.as_bytes()] {
         hash.update((part.len() as u64).to_be_bytes());
@@ -88,5 +89,32 @@ fn new_event(intake: &str, has_ids: bool, event: Event) -> NewEvent {
         // `json!` sorts the keys of objects, so equal events have the same text.
         hash.update(json!(event).to_string());
     }
+    // The key covers the sender's times, so that a repetition has the same key.
+    event.started = event.started.min(now);
+    event.ended = event.ended.map(|ended| ended.min(now));
     NewEvent { key: hex::encode(&hash.finalize()[..20]), event }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::intake::{AllowedClusters, IntakeContext, alertmanager};
+
+    #[test]
+    fn times_in_the_future_become_the_time_of_receipt() {
+        let alert = json!({
+            "status": "resolved", "labels": {"alertname": "Sick"},
+            "startsAt": "2100-01-01T00:00:00Z", "endsAt": "2100-01-02T00:00:00Z",
+        });
+        let body = json!({"version": "4", "alerts": [alert]}).to_string();
+        let receive = |received| {
+            let context = IntakeContext { scope: AllowedClusters::Any(None), received };
+            let event = alertmanager::read(body.as_bytes(), context).unwrap().events.remove(0);
+            new_event("prometheus", false, event, received)
+        };
+        let now = Timestamp::from_second(1_800_000_000).unwrap();
+        let first = receive(now);
+        assert_eq!((first.event.started, first.event.ended), (now, Some(now)));
+        assert_eq!(receive(Timestamp::from_second(1_800_000_060).unwrap()).key, first.key);
+    }
 }

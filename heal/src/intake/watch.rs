@@ -10,6 +10,7 @@ use actions::cluster::Cluster;
 use actions::watcher::{ProblemChange, WatchUpdate, Watcher, find_workload};
 use jiff::Timestamp;
 use ledger::{ClusterEvent, Lease, NewEvent, Ticker, supervise};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio_util::{
     sync::{CancellationToken, DropGuard},
@@ -20,6 +21,14 @@ const RETRY: Duration = Duration::from_secs(2);
 
 /// How often to record that the inventory of a cluster is current.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
+
+/// Minimum time between two restarts of a watcher because the database rejected objects. Each
+/// restart lists the whole cluster. This must be longer than the expiry of warnings, which begins
+/// again with each restart.
+const RESTART_EVERY: Duration = Duration::from_secs(30 * 60);
+
+/// How long a batch of problems waits for its workloads while the cluster returns errors.
+const FIND_WITHIN: Duration = Duration::from_secs(10);
 
 /// Maximum number of events to store with one SQL statement.
 const EVENTS: usize = 5_000;
@@ -51,9 +60,11 @@ async fn follow_registry(healer: Healer, tasks: TaskTracker) {
             watched.push((cluster.clone(), stop.clone().drop_guard()));
             let state = (healer.clone(), cluster.clone(), stop);
             tasks.spawn(supervise(state, |(healer, cluster, stop)| async move {
+                let restarted = LastRestart::default();
                 // If two replicas watch the cluster for a moment, both report the same problems,
                 // and the database ignores the repetitions.
-                let watch = |lease: Lease| watch_until_stopped(&healer, &cluster, lease.epoch, &stop);
+                let watch =
+                    |lease: Lease| watch_until_stopped(&healer, &cluster, lease.epoch, &restarted, &stop);
                 // Without `watch = true`, use a different lease. The watcher's usual lease must be
                 // free, so that the module `unwatched` can close the cluster's problems.
                 let name = match cluster.is_watched() {
@@ -66,17 +77,39 @@ async fn follow_registry(healer: Healer, tasks: TaskTracker) {
     }
 }
 
-async fn watch_until_stopped(healer: &Healer, cluster: &Cluster, epoch: i64, stop: &CancellationToken) {
+/// When a watcher last restarted because the database rejected objects.
+#[derive(Default)]
+struct LastRestart(Mutex<Option<Instant>>);
+
+impl LastRestart {
+    /// Records a restart. Returns `false` if the last one is too recent.
+    fn renew(&self, now: Instant) -> bool {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = last.is_none_or(|last| now.duration_since(last) >= RESTART_EVERY);
+        if is_due {
+            *last = Some(now);
+        }
+        is_due
+    }
+}
+
+async fn watch_until_stopped(
+    healer: &Healer,
+    cluster: &Cluster,
+    epoch: i64,
+    restarted: &LastRestart,
+    stop: &CancellationToken,
+) {
     tokio::select! {
         () = stop.cancelled() => {}
-        error = watch(healer, cluster, epoch) => {
+        error = watch(healer, cluster, epoch, restarted) => {
             tracing::warn!(cluster = cluster.name(), error, "cannot watch a cluster; trying again");
         }
     }
 }
 
 /// Watches a cluster until an error occurs. Returns the error.
-async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64) -> String {
+async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastRestart) -> String {
     let (ledger, name) = (&healer.ledger, cluster.name());
     // While the cluster does not answer, send one request at a time until it does.
     if !cluster.answers().await {
@@ -101,15 +134,24 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64) -> String {
     };
     tracing::info!(cluster = name, "started watching a cluster");
     let mut checked: Option<Instant> = None;
+    let mut has_lost_objects = false;
     loop {
         let WatchUpdate { problems, mut inventory, events } = watcher.next().await;
-        if cluster.is_watched() && !problems.is_empty() {
-            report(healer, cluster, &source, problems, epoch).await;
+        // Problems of controllers come last, because they wait for the cluster.
+        let (last, first): (Vec<_>, Vec<_>) = problems.into_iter().partition(|change| {
+            let (ProblemChange::Began(problem) | ProblemChange::Ended(problem)) = change;
+            problem.key.kind.is_of_controller()
+        });
+        for problems in [first, last] {
+            if cluster.is_watched() && !problems.is_empty() {
+                report(healer, cluster, &source, problems, epoch).await;
+            }
         }
         // While the database is unavailable, do not read more changes. The cluster keeps them.
         while let Err(error) = ledger.store_inventory(name, &mut inventory, Timestamp::now()).await {
             tracing::warn!(%error, cluster = name, "could not store the inventory of a cluster");
             if !error.is_transient() {
+                has_lost_objects = true;
                 break;
             }
             tokio::time::sleep(RETRY).await;
@@ -117,7 +159,13 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64) -> String {
         for events in events.chunks(EVENTS) {
             store_events(healer, events).await;
         }
-        if checked.is_none_or(|checked| checked.elapsed() > CHECK_EVERY)
+        // This watcher does not return the lost objects again. A new one compares the cluster with
+        // the database. Until then, the inventory is not current.
+        if has_lost_objects {
+            if restarted.renew(Instant::now()) {
+                return "the database rejected a part of the inventory".into();
+            }
+        } else if checked.is_none_or(|checked| checked.elapsed() > CHECK_EVERY)
             && let Some(missing) = watcher.missing()
         {
             checked = Some(Instant::now());
@@ -149,13 +197,14 @@ async fn report(
     mut problems: Vec<ProblemChange>,
     epoch: i64,
 ) {
+    let give_up = Instant::now() + FIND_WITHIN;
     for change in &mut problems {
         if let ProblemChange::Began(problem) = change {
-            find_workload(cluster, problem).await;
+            find_workload(cluster, problem, give_up).await;
         }
     }
     let now = Timestamp::now();
-    let event = |change| kubernetes::new_event(kubernetes::event(cluster.name(), change, epoch, now));
+    let event = |change| kubernetes::new_event(kubernetes::event(cluster.name(), change, epoch));
     let events: Vec<NewEvent> = problems.iter().map(event).collect();
     while let Err(error) = healer.ledger.receive_events(source, &events, now).await {
         tracing::warn!(%error, cluster = cluster.name(), "could not store the problems of a cluster; trying again");
@@ -163,4 +212,17 @@ async fn report(
     }
     let labels = EventLabels { intake: source.into(), outcome: "new" };
     healer.events.get_or_create(&labels).inc_by(events.len() as u64);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejected_objects_restart_the_watcher_at_once_but_not_in_a_loop() {
+        let (restarted, now) = (LastRestart::default(), Instant::now());
+        assert!(restarted.renew(now));
+        assert!(!restarted.renew(now + RESTART_EVERY / 2));
+        assert!(restarted.renew(now + RESTART_EVERY));
+    }
 }

@@ -13,6 +13,7 @@
 mod audit;
 pub mod condition;
 mod decide;
+mod drill;
 mod evidence;
 pub mod fold;
 mod notice;

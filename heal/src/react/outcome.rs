@@ -2,16 +2,17 @@
 //! or the end of the rule. Writes nothing if another replica has already done this.
 
 use super::audit::actor_of;
+use super::drill;
 use super::notice::HealingNotice;
 use super::since::since;
 use super::update::{escalate, submits_next};
 use crate::healer::{Healer, Rooms};
-use crate::incident::{Course, Handling, HealingAttempt, HealingResult, Incident, Next, StepEnd};
+use crate::incident::{Course, Handling, HealingAttempt, HealingResult, Incident, Next, StepEnd, Task};
 use crate::rules::Proposed;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Decision, HealingChange, HealingEntry, HealingState, IncidentId, RequestId, RequestState, RequestView,
-    Result, Verdict,
+    Result, Target, Verdict,
 };
 use serde_json::{Value, json};
 
@@ -31,6 +32,8 @@ pub enum StepEvent {
     Ended {
         end: StepEnd,
         note: Option<String>,
+        /// The action and target that the note is about.
+        about: Option<(String, Target)>,
     },
     /// The step notifies people.
     Notify,
@@ -38,6 +41,20 @@ pub enum StepEvent {
     Verified {
         failed: Vec<String>,
     },
+}
+
+impl StepEvent {
+    /// Returns what follows this event. `fresh` is the id for the next request.
+    fn next(&self, course: Course, fresh: RequestId, now: Timestamp) -> Next {
+        match self {
+            StepEvent::RequestPending(_) => Next::Go(course),
+            StepEvent::RequestEnded { end, .. } | StepEvent::Ended { end, .. } => {
+                course.ended(*end, fresh, now)
+            }
+            StepEvent::Notify => course.ended(StepEnd::Done, fresh, now),
+            StepEvent::Verified { failed } => course.verified(failed.is_empty(), fresh, now),
+        }
+    }
 }
 
 /// What the reconciler does next with an incident.
@@ -72,19 +89,22 @@ pub async fn pause(
 /// incident.
 pub async fn record(
     healer: &Healer,
-    id: IncidentId,
+    incident: &Incident,
     course: &Course,
     event: StepEvent,
     now: Timestamp,
 ) -> Result<NextMove> {
+    let seems_healed =
+        course.heals() && event.next(course.clone(), course.id, now) == Next::Over(HealingResult::Effective);
+    let by_drill = seems_healed && Box::pin(drill::has_removed_its_fault(&healer.ledger, incident)).await?;
     let none = since(&healer.rules.current(), Vec::new(), now);
     let progress = healer
         .ledger
-        .change_incident(id, &none, now, |state| {
+        .change_incident(incident.id, &none, now, |state| {
             if state.handling.course.as_ref() != Some(course) || state.incident.end.is_some() {
                 return (None, NextMove::Wait);
             }
-            let change = follow_up(&healer.rooms, state, course, event, RequestId::new(), now);
+            let change = follow_up(&healer.rooms, state, course, event, by_drill, now);
             (Some(change), NextMove::Continue)
         })
         .await?;
@@ -92,13 +112,13 @@ pub async fn record(
 }
 
 /// Computes the changes that follow from the result of a step.
-/// `fresh` is the id for the next request, if the next step needs one.
+/// `by_drill` means that the problem is gone only because a drill has removed its fault.
 fn follow_up(
     rooms: &Rooms,
     mut state: HealingState,
     course: &Course,
     event: StepEvent,
-    fresh: RequestId,
+    by_drill: bool,
     now: Timestamp,
 ) -> HealingChange {
     let mut handling = state.handling.clone();
@@ -107,33 +127,36 @@ fn follow_up(
         handling.request = Some(view.request.id);
     }
     let mut ending = course.clone();
-    let mut notifies = false;
-    let next = match event {
+    match &event {
         StepEvent::RequestPending(view) => {
             let waits_for = Some((view.request.id, Some(view.request.state)));
             let change = HealingChange::new(state.incident, handling, now + REQUEST_POLL);
             return HealingChange { waits_for, ..change };
         }
         StepEvent::RequestEnded { end, note, view } => {
-            handling.note = Some(note);
-            ending.rolled_back |= end == StepEnd::Failed && view.request.state == RequestState::RolledBack;
-            ending.clone().ended(end, fresh, now)
+            handling.note = Some(note.clone());
+            handling.unplanned = None;
+            ending.rolled_back |= *end == StepEnd::Failed && view.request.state == RequestState::RolledBack;
         }
-        StepEvent::Ended { end, note } => {
-            handling.note = note.or(handling.note);
-            course.clone().ended(end, fresh, now)
+        StepEvent::Ended { note, about, .. } => {
+            if note.is_some() {
+                (handling.note, handling.unplanned) = (note.clone(), about.clone());
+            }
+            for healing in &mut state.incident.healings {
+                healing.has_no_request |= course.task == Task::Ask { request: healing.request };
+            }
         }
-        StepEvent::Notify => {
-            notifies = true;
-            course.clone().ended(StepEnd::Done, fresh, now)
-        }
+        StepEvent::Notify => {}
         StepEvent::Verified { failed } => {
             handling.note =
                 (!failed.is_empty()).then(|| format!("verification failed: {}", failed.join("; ")));
-            course.clone().verified(failed.is_empty(), fresh, now)
         }
-    };
-    let next = match next {
+    }
+    let next = match event.next(ending.clone(), RequestId::new(), now) {
+        _ if by_drill => {
+            handling.note = Some("the drill had to remove its fault itself".into());
+            Next::Over(HealingResult::Ineffective)
+        }
         // A person has taken over the incident, so do not start another step.
         Next::Go(next) if state.incident.taken.is_some() && next != *course => {
             Next::Over(if next.acted { HealingResult::Ineffective } else { HealingResult::NotDone })
@@ -149,7 +172,7 @@ fn follow_up(
         Next::Over(result) => conclude(rooms, state, handling, &ending, result, now),
     };
     match course.current() {
-        Some(Proposed::Action { action, parameters, .. }) if notifies => {
+        Some(Proposed::Action { action, parameters, .. }) if matches!(event, StepEvent::Notify) => {
             let text = |name: &str| parameters.get(name).and_then(Value::as_str);
             let (room, text) = (text("room").unwrap_or_default(), text("text"));
             let key = format!("{}:{}:{}", course.id, course.failed, course.step);
@@ -242,11 +265,13 @@ fn conclude(
     };
     let actor = actor_of(&incident).to_string();
     let entry = |kind, body| HealingEntry { kind, actor: actor.clone(), request: Some(course.id), body };
+    // Readers of the first request see this entry. They may not know the targets of later steps.
+    let note = handling.note.as_ref().filter(|_| handling.request == Some(course.id));
     let mut entries = vec![entry(
         kind,
         json!({
             "incident": id, "rule": rule, "where": target, "result": result.as_str(),
-            "note": handling.note, "end": incident.end,
+            "note": note, "end": incident.end,
         }),
     )];
     if blocked.is_some() {

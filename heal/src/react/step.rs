@@ -13,7 +13,7 @@ use actions::gate::Submitted;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Ask, Asks, Decided, Decision, IncidentId, LedgerError, Related, Request, RequestId, RequestState,
-    RequestView, Result, Run, WaitingIncident,
+    RequestView, Result, Run, Target, WaitingIncident,
 };
 
 /// Time between two evaluations of `verify`.
@@ -28,7 +28,7 @@ pub async fn run(
     is_new: bool,
     now: Timestamp,
 ) -> Result<NextMove> {
-    let done = |end| StepEvent::Ended { end, note: None };
+    let done = |end| StepEvent::Ended { end, note: None, about: None };
     match course.task {
         Task::Ask { request } => {
             let view = if is_new { None } else { healer.ledger.view(request).await? };
@@ -37,13 +37,13 @@ pub async fn run(
                 Some(view) => follow(healer, incident, course, view, now).await,
             }
         }
-        Task::Tell => record(healer, incident.id, course, StepEvent::Notify, now).await,
+        Task::Tell => record(healer, incident, course, StepEvent::Notify, now).await,
         Task::Wait { until } if now < until => pause(healer, incident.id, course, until, now).await,
-        Task::Wait { .. } => record(healer, incident.id, course, done(StepEnd::Done), now).await,
+        Task::Wait { .. } => record(healer, incident, course, done(StepEnd::Done), now).await,
         Task::Verify { until } => {
             let failed = verify(healer, course).await?;
             if failed.is_empty() || now >= until {
-                return record(healer, incident.id, course, StepEvent::Verified { failed }, now).await;
+                return record(healer, incident, course, StepEvent::Verified { failed }, now).await;
             }
             pause(healer, incident.id, course, (now + VERIFY_EVERY).min(until), now).await
         }
@@ -60,16 +60,20 @@ async fn submit(
     is_new: bool,
     now: Timestamp,
 ) -> Result<NextMove> {
-    let ended = |end, why: String| {
-        record(healer, incident.id, course, StepEvent::Ended { end, note: Some(why) }, now)
+    let ended = |end, why: String, about: Option<(String, Target)>| {
+        record(healer, incident, course, StepEvent::Ended { end, note: Some(why), about }, now)
     };
     let Some(Proposed::Action { action, target, parameters, note }) = course.current() else {
-        return ended(StepEnd::Failed, "the rule has no such step".into()).await;
+        return ended(StepEnd::Failed, "the rule has no such step".into(), None).await;
     };
     let asked = match asked(&healer.clusters, action, target.as_ref(), parameters).await {
         Ok(asked) => asked,
-        Err(why) => return ended(StepEnd::Failed, why).await,
+        Err(why) => {
+            let about = target.clone().map(|target| (action.clone(), target));
+            return ended(StepEnd::Failed, why, about).await;
+        }
     };
+    let about = Some((asked.action.to_string(), asked.target.clone()));
     // An alert storm may have begun after the rule started.
     let storm = match incident.group.cluster() {
         Some(cluster) if !is_new => healer.ledger.storm(cluster).await?,
@@ -101,9 +105,9 @@ async fn submit(
                 None => Ok(NextMove::Wait),
             }
         }
-        Submitted::NoPlan(why) => ended(StepEnd::Failed, why).await,
-        Submitted::Nothing(why) => ended(StepEnd::Nothing, why).await,
-        Submitted::Refused(refusal) => ended(StepEnd::NotDone, refusal.to_string()).await,
+        Submitted::NoPlan(why) => ended(StepEnd::Failed, why, about).await,
+        Submitted::Nothing(why) => ended(StepEnd::Nothing, why, about).await,
+        Submitted::Refused(refusal) => ended(StepEnd::NotDone, refusal.to_string(), about).await,
     }
 }
 
@@ -154,7 +158,7 @@ async fn follow(
         }
         RequestState::Awaiting | RequestState::Approved | RequestState::Running | RequestState::Verifying => {
             let pending = StepEvent::RequestPending(Box::new(view));
-            return record(healer, incident.id, course, pending, now).await.map(|_| NextMove::Wait);
+            return record(healer, incident, course, pending, now).await.map(|_| NextMove::Wait);
         }
     };
     let reason = request.note.clone().or(stuck).or_else(|| match &request.decision {
@@ -169,8 +173,7 @@ async fn follow(
         None => state,
     };
     let note = format!("{}: {result}", request.plan.summary);
-    record(healer, incident.id, course, StepEvent::RequestEnded { end, note, view: Box::new(view) }, now)
-        .await
+    record(healer, incident, course, StepEvent::RequestEnded { end, note, view: Box::new(view) }, now).await
 }
 
 /// Returns the failed checks of `verify`. A check that cannot be evaluated counts as failed.

@@ -73,7 +73,7 @@ fn history(incident: &Incident) -> Vec<String> {
             Some(HealingResult::NotDone) => "was not done",
         };
         let at = healing.asked.strftime("%H:%M:%S");
-        format!("{at} {} ({}): {result}", healing.rule, healing.request.short())
+        format!("{at} {}: {result}", healing.words())
     };
     incident.healings.iter().map(line).collect()
 }

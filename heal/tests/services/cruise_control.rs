@@ -3,7 +3,7 @@
 
 use super::{Answer, Copies, Environment, practice, serve};
 use axum::http::{HeaderMap, Method, StatusCode};
-use ledger::RequestState;
+use ledger::{RequestState, testing};
 use practice::Practice;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
@@ -20,6 +20,8 @@ struct CruiseControl {
     copies: Copies,
     /// Whether brokers never receive the data that they lack.
     is_stuck: bool,
+    /// Whether a topic has the replication factor 1.
+    has_single_copy: bool,
 }
 
 impl CruiseControl {
@@ -43,6 +45,14 @@ impl CruiseControl {
                 let is_complete = self.copies.look(practice, "kafka", !self.is_stuck);
                 let lacking = if is_complete { json!([]) } else { json!([partition]) };
                 ok(json!({"KafkaPartitionState": {"offline": [], "urp": lacking}, "version": 1}))
+            }
+            ("GET", "kafka_cluster_state?verbose=true&json=true") => {
+                let replicas = if self.has_single_copy { json!([1]) } else { json!([1, 2]) };
+                let other = json!([
+                    {"topic": "orders", "partition": 0, "replicas": [0, 1, 2], "in-sync": [0, 1, 2]},
+                    {"topic": "visits", "partition": 0, "replicas": replicas, "in-sync": replicas},
+                ]);
+                ok(json!({"KafkaPartitionState": {"offline": [], "urp": [], "other": other}, "version": 1}))
             }
             ("POST", "stop_proposal_execution?json=true") => {
                 self.is_stopped = true;
@@ -143,12 +153,32 @@ async fn brokers_restart_one_at_a_time_and_wait_for_their_copies() {
 }
 
 #[tokio::test]
+async fn a_stopped_resize_restarts_no_more_brokers() {
+    let (env, cruise_control) = environment("cc_stop_resize", &[]).await;
+    cruise_control.lock().unwrap().is_stuck = true;
+    let id = env.ask("cruise-control-restart-brokers sts/kafka --memory 2Gi").await.unwrap();
+    let is_resized = async || {
+        let pod = env.practice.get("v1", "Pod", Some("default"), "kafka-0");
+        pod.is_some_and(|pod| pod["spec"]["containers"][0]["resources"]["limits"]["memory"] == "2Gi")
+    };
+    testing::eventually("the first resized broker", is_resized).await;
+    env.ledger.cancel(id, &"console:ann".parse().unwrap(), None, jiff::Timestamp::now()).await.unwrap();
+    let (state, note) = env.end(id).await;
+    assert_eq!(state, RequestState::RolledBack, "{note}");
+    env.assert_resize_has_stopped("kafka").await;
+}
+
+#[tokio::test]
 async fn a_rebuilt_broker_gets_a_new_disk_and_nothing_starts_while_copies_are_missing() {
     let (env, cruise_control) = environment("cc_rebuild", &[]).await;
     let uids = || [env.uid("PersistentVolumeClaim", "data-kafka-1"), env.uid("Pod", "kafka-1")];
     let before = uids();
     env.succeeds("cruise-control-rebuild-broker pod/kafka-1").await;
     assert!(before.iter().zip(uids()).all(|(before, after)| *before != after));
+
+    cruise_control.lock().unwrap().has_single_copy = true;
+    let refused = env.ask("cruise-control-rebuild-broker pod/kafka-1").await.unwrap_err();
+    assert!(refused.contains("Some partitions have only one copy."), "{refused}");
 
     cruise_control.lock().unwrap().is_stuck = true;
     env.practice.delete("v1", "Pod", Some("default"), "kafka-0");

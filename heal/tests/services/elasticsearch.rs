@@ -22,7 +22,10 @@ struct Elasticsearch {
     changes: Vec<(String, Value)>,
     shards: BTreeMap<String, u32>,
     copies: Copies,
-    refuses_to_flush: bool,
+    /// Flushes fail after this number of changes of settings.
+    refuses_to_flush_after: Option<usize>,
+    /// Whether an index has no replicas.
+    has_single_copy: bool,
 }
 
 type Shared = Arc<Mutex<Elasticsearch>>;
@@ -43,12 +46,17 @@ impl Elasticsearch {
                 ok(json!({"acknowledged": true, "persistent": body["persistent"], "transient": {}}))
             }
             ("GET", SETTINGS) => ok(json!({"persistent": self.settings, "transient": {}})),
+            ("GET", "/_cluster/health") if address.ends_with("?level=indices") => {
+                let index = |replicas: u32| json!({"number_of_shards": 1, "number_of_replicas": replicas});
+                let visits = index(if self.has_single_copy { 0 } else { 1 });
+                ok(json!({"cluster_name": "logs", "indices": {"orders": index(2), "visits": visits}}))
+            }
             ("GET", "/_cluster/health") => {
                 let is_complete = self.copies.look(practice, "es", !self.settings.contains_key(ENABLED));
                 ok(json!({"cluster_name": "logs", "status": if is_complete { "green" } else { "yellow" },
                     "timed_out": false, "number_of_nodes": self.copies.pods.len(), "relocating_shards": 0}))
             }
-            ("POST", "/_flush") if self.refuses_to_flush => {
+            ("POST", "/_flush") if self.refuses_to_flush_after.is_some_and(|n| self.changes.len() > n) => {
                 let error = json!({"type": "cluster_block_exception", "reason": "blocked by: [FORBIDDEN/5/index read-only]"});
                 (StatusCode::FORBIDDEN, HeaderMap::new(), json!({"error": error, "status": 403}))
             }
@@ -119,6 +127,10 @@ async fn a_rebuilt_node_gets_a_new_disk_and_nothing_starts_while_copies_are_miss
     env.succeeds("elasticsearch-rebuild-pod pod/es-1").await;
     assert!(before.iter().zip(uids()).all(|(before, after)| *before != after));
 
+    elasticsearch.lock().unwrap().has_single_copy = true;
+    let refused = env.ask("elasticsearch-rebuild-pod pod/es-1").await.unwrap_err();
+    assert!(refused.contains("Some indices have only one copy."), "{refused}");
+
     // With this setting, as during the restart of a node, Elasticsearch copies no missing data.
     elasticsearch.lock().unwrap().settings.insert(ENABLED.into(), json!("primaries"));
     env.practice.delete("v1", "Pod", Some("default"), "es-0");
@@ -152,7 +164,7 @@ async fn a_node_is_empty_before_it_is_removed() {
 
 #[tokio::test]
 async fn allocation_is_enabled_again_if_a_restart_fails() {
-    let broken = Elasticsearch { refuses_to_flush: true, ..Elasticsearch::default() };
+    let broken = Elasticsearch { refuses_to_flush_after: Some(0), ..Elasticsearch::default() };
     let (env, elasticsearch) = environment("es_failure", broken).await;
     let before = env.uid("Pod", "es-0");
     let id = env.ask("elasticsearch-restart-pods sts/es").await.unwrap();
@@ -161,4 +173,16 @@ async fn allocation_is_enabled_again_if_a_restart_fails() {
     assert!(note.contains("elasticsearch: answered 403") && note.contains("read-only"), "{note}");
     assert_eq!(elasticsearch.lock().unwrap().settings, Map::new());
     assert_eq!(env.uid("Pod", "es-0"), before, "no pod was deleted");
+}
+
+#[tokio::test]
+async fn a_failed_resize_enables_allocation_and_restarts_no_more_nodes() {
+    // The first node needs two changes of settings, so the run fails at the second node.
+    let broken = Elasticsearch { refuses_to_flush_after: Some(2), ..Elasticsearch::default() };
+    let (env, elasticsearch) = environment("es_failed_resize", broken).await;
+    let id = env.ask("elasticsearch-restart-pods sts/es --memory 2Gi").await.unwrap();
+    let (state, note) = env.end(id).await;
+    assert_eq!(state, RequestState::RolledBack, "{note}");
+    assert_eq!(elasticsearch.lock().unwrap().settings, Map::new());
+    env.assert_resize_has_stopped("es").await;
 }

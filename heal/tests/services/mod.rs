@@ -4,6 +4,7 @@
 mod cruise_control;
 mod elasticsearch;
 mod host;
+mod kafka;
 mod nodes;
 
 use actions::{
@@ -58,14 +59,17 @@ impl Drop for Environment {
 
 impl Environment {
     /// Creates an environment. `service` is the name and the URL of a `[[cluster.endpoint]]`.
+    /// A service with the name `prometheus` also answers the queries for metrics.
     async fn new(name: &str, practice: Practice, service: (&str, &str)) -> Environment {
         RulesHandle::new(None).reload().expect("the built-in runbooks");
         let (ledger, _) = testing::fresh(name).await;
         let folder = tempfile::tempdir().expect("a folder");
         let kubeconfig = folder.path().join("kubeconfig");
         std::fs::write(&kubeconfig, practice.kubeconfig()).expect("a kubeconfig");
+        let prometheus = (service.0 == "prometheus").then(|| json!({"url": service.1}));
         let config: ClusterConfig = serde_json::from_value(json!({
             "name": "prod", "kubeconfig": kubeconfig, "endpoint": [{"name": service.0, "url": service.1}],
+            "prometheus": prometheus,
         }))
         .expect("a configuration");
         let clusters = Clusters::new(vec![config]);
@@ -137,6 +141,17 @@ impl Environment {
         let api_version = if kind == "StatefulSet" { "apps/v1" } else { "v1" };
         let found = self.practice.get(api_version, kind, Some("default"), name);
         found.unwrap_or_else(|| panic!("there is no {kind} {name}"))
+    }
+
+    /// Asserts that a stopped resize has restored the template of a StatefulSet, and that
+    /// Kubernetes does not restart its first pod, which already has 2 GiB of memory.
+    async fn assert_resize_has_stopped(&self, name: &str) {
+        self.practice.settled().await;
+        let memory = |pod: &Value| pod["spec"]["containers"][0]["resources"]["limits"]["memory"].clone();
+        let set = self.get("StatefulSet", name);
+        assert_eq!(set["spec"]["updateStrategy"]["type"], "OnDelete");
+        assert_eq!(memory(&set["spec"]["template"]), Value::Null);
+        assert_eq!(memory(&self.get("Pod", &format!("{name}-0"))), "2Gi");
     }
 
     fn uid(&self, kind: &str, name: &str) -> Value {

@@ -4,9 +4,10 @@
 use super::{Environment, practice};
 use heal::rules::RulesHandle;
 use jiff::Timestamp;
-use ledger::{RequestId, RequestState, RunChoice, Step, StepState, testing};
+use ledger::{Condition, LiveValues, RequestId, RequestState, RunChoice, Step, StepState, testing};
 use practice::{Executed, Product};
 use serde_json::json;
+use std::collections::BTreeSet;
 
 /// Creates an environment in which a Job fails if its command contains all the words in `failing`.
 async fn environment(name: &str, failing: &'static [&'static str]) -> Environment {
@@ -71,6 +72,42 @@ async fn what_kubespray_could_not_finish_is_undone() {
     undone(&env, id).await;
     let node = env.practice.get("v1", "Node", None, "node-7").unwrap();
     assert_eq!(node["spec"]["unschedulable"], json!(null), "pods can run on it again");
+}
+
+#[tokio::test]
+async fn a_node_with_a_pod_that_would_be_lost_is_removed_only_with_force() {
+    let env = environment("nodes_force", &["never"]).await;
+    env.practice.apply(practice::node(7));
+    env.practice.apply(json!({
+        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "alone", "namespace": "default"},
+        "spec": {"nodeName": "node-7", "containers": [{"name": "app", "image": "x:1"}]},
+    }));
+    env.practice.settled().await;
+    let refused = env.ask("node-reset cm/inventory --machines node-7").await.unwrap_err();
+    assert!(refused.contains("Add --force"), "{refused}");
+    env.ask("node-reset cm/inventory --machines node-7 --force").await.unwrap();
+}
+
+/// Kubernetes stores 1024Gi as 1Ti, and providers round sizes up. A practice cluster does neither.
+#[tokio::test]
+async fn a_volume_is_expanded_when_it_has_at_least_the_new_size() {
+    let env = environment("nodes_volume", &["never"]).await;
+    env.practice.apply(json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": "default"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+    }));
+    env.practice.settled().await;
+    let id = env.ask("expand-volumes pvc/data --size 1024Gi").await.unwrap();
+    let view = env.until(id, |_| true).await;
+    let Step::Wait { conditions, .. } = view.request.plan.steps[1].shown() else { panic!("no wait") };
+    let Condition::Live { until: Some(until), .. } = &conditions[0] else { panic!("no formula") };
+    for (size, is_expanded) in [("900Gi", false), ("1Ti", true), ("1100Gi", true)] {
+        let mut reads = BTreeSet::new();
+        until.reads(&mut reads);
+        let claim = json!({"status": {"capacity": {"storage": size}}});
+        let live: LiveValues = reads.into_iter().map(|read| (read, claim.clone())).collect();
+        assert_eq!(until.value(&live), Ok(json!(is_expanded)), "{size}");
+    }
 }
 
 #[tokio::test]

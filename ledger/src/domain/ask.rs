@@ -12,6 +12,9 @@ pub struct Ask {
     pub actor: Actor,
     /// The person behind the identity. Machines also have a name here.
     pub person: Person,
+    /// The groups that the person had only from the identity provider. The gate sets them, because
+    /// the session can end before the run starts. Never show them.
+    pub oidc_groups: Vec<String>,
     /// The chat room that shows the card first. `None` for the API.
     pub place: Option<Place>,
     /// The command as the person typed it.
@@ -44,6 +47,7 @@ impl Ask {
         Ask {
             key,
             person: Person(actor.to_string()),
+            oidc_groups: Vec::new(),
             actor,
             place: None,
             line: String::new(),

@@ -2,6 +2,7 @@
 //! changes become one edit, and an old state can never replace a newer one.
 
 use super::encrypted::decrypt;
+use super::inbox::reply_address;
 use super::outbox::said_card;
 use crate::store::time::timestamp;
 use crate::{Actor, CardId, InboxId, IncidentId, Keys, Ledger, NotAnActor, Place, RequestId, Result, sql};
@@ -131,6 +132,10 @@ impl DeliveryRow {
             (None, Some(request)) => CardSubject::Request(RequestId(request)),
             (None, None) => CardSubject::Said(self.said(keys)?),
         };
+        let reply = self.event.zip(self.replied_at).and_then(|(event, at)| {
+            let to = reply_address(keys, event, &self.place, self.reply_to.as_deref())?;
+            Some(ReplyTo { event: InboxId(event), to, at: timestamp(at) })
+        });
         Ok(Delivery {
             card: CardId(self.card),
             place: Place(self.place),
@@ -142,11 +147,7 @@ impl DeliveryRow {
                 .map_err(|error: NotAnActor| error.to_string())?,
             subject,
             key: self.key,
-            reply: self.event.zip(self.reply_to).zip(self.replied_at).map(|((event, to), at)| ReplyTo {
-                event: InboxId(event),
-                to,
-                at: timestamp(at),
-            }),
+            reply,
             version: self.wanted,
             message: self.message,
             reposted: self.reposted,

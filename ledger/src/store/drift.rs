@@ -1,6 +1,7 @@
 //! Finds objects that changed without approval. A version is approved if a Petrel request created
-//! it, or if a person accepted it.
+//! it, or if a person accepted it. Both need a signature that covers the configuration (G10).
 
+use super::inventory::{SignedVersion, config_hash};
 use super::rows::each;
 use crate::store::time::{timestamp, utc};
 use crate::{Actor, Ledger, ObjectVersion, Person, RequestId, Result, Target, differences, sql};
@@ -44,6 +45,9 @@ struct Acceptance<'a> {
     name: &'a str,
     number: i32,
     by: &'a str,
+    /// See [`config_hash`]. Acceptances from before migration 0169 do not have this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    config: Option<String>,
 }
 
 impl Ledger {
@@ -60,13 +64,15 @@ impl Ledger {
                  order by v.cluster, v.kind, v.namespace, v.name, v.number desc)
              select n.cluster, n.kind, n.namespace, n.name, n.uid, n.number, n.at, n.manager, n.request,
                  n.config::text as "config!", r.number as "requested?", r.config::text as "requested_config?",
+                 r.request as "made_by?", r.signature as "requested_signature?",
                  a.number as "accepted?", a.config::text as "accepted_config?", a.accepted_by as "by?",
                  a.accept_signature as "signature?"
              from newest n
              -- The last version that a request made.
              left join lateral (
-                 select number, config from object_version v
+                 select number, config, request, signature from object_version v
                  where v.cluster = n.cluster and v.kind = n.kind and v.namespace = n.namespace and v.name = n.name
+                     and v.signature is not null
                      and exists (select from request where request.id = v.request
                          and request.state in ('running', 'verifying', 'succeeded'))
                  order by number desc limit 1) r on true
@@ -84,16 +90,23 @@ impl Ledger {
         let rows = query.fetch_all(&self.pool).await.map_err(sql("look for unapproved changes"))?;
         let mut drift = Vec::new();
         for row in rows {
+            let (cluster, kind) = (row.cluster.as_str(), row.kind.as_str());
+            let (namespace, name) = (row.namespace.as_str(), row.name.as_str());
             let accepted = match (row.accepted, row.accepted_config, row.by, row.signature) {
                 (Some(number), Some(config), Some(by), Some(signature)) => {
-                    let (cluster, kind) = (row.cluster.as_str(), row.kind.as_str());
-                    let (namespace, name) = (row.namespace.as_str(), row.name.as_str());
-                    let accepted = Acceptance { cluster, kind, namespace, name, number, by: &by };
-                    self.is_signed_version(&accepted, &signature).then_some((number, config))
+                    let hash = Some(config_hash(&config));
+                    let accepted =
+                        Acceptance { cluster, kind, namespace, name, number, by: &by, config: hash };
+                    self.is_accepted(&accepted, &signature).then_some((number, config))
                 }
                 _ => None,
             };
-            let requested = row.requested.zip(row.requested_config);
+            let (request, signature) = (row.made_by, row.requested_signature.as_deref());
+            let requested = row.requested.zip(row.requested_config).filter(|(number, config)| {
+                let (number, config) = (*number, config_hash(config));
+                let version = SignedVersion { cluster, kind, namespace, name, number, request, config };
+                self.is_signed_version(&version, signature)
+            });
             let Some((approved, config)) = accepted.max(requested) else { continue };
             let (Some(approved_config), Some(newest_config)) =
                 (self.readable::<Value>("version", &config), self.readable("version", &row.config))
@@ -119,7 +132,12 @@ impl Ledger {
         Ok(drift)
     }
 
-    fn is_signed_version(&self, accepted: &Acceptance<'_>, signature: &str) -> bool {
+    /// Whether a person accepted exactly this configuration.
+    fn is_accepted(&self, accepted: &Acceptance<'_>, signature: &str) -> bool {
+        // An old acceptance is not forged, but it does not say which configuration it is about.
+        if self.keys.verify("accepted version", &Acceptance { config: None, ..*accepted }, signature) {
+            return false;
+        }
         let Acceptance { cluster, kind, namespace, name, .. } = accepted;
         let what = format_args!("{cluster}/{namespace}/{kind}/{name}");
         self.is_signed("accepted version", what, accepted, signature)
@@ -128,14 +146,16 @@ impl Ledger {
     /// Reads all accepted versions, and ignores those without a valid signature.
     pub(super) async fn check_accepted_versions(&self, conn: &mut PgConnection) -> Result<()> {
         let rows = sqlx::query!(
-            r#"select cluster, kind, namespace, name, number, accepted_by, accept_signature as "signature!"
+            r#"select cluster, kind, namespace, name, number, accepted_by, accept_signature as "signature!",
+                   config::text as "config!"
                from object_version where accept_signature is not null"#
         );
         each(rows.fetch(conn), |row| {
             let (cluster, kind, namespace, name) = (&row.cluster, &row.kind, &row.namespace, &row.name);
             let by = row.accepted_by.as_deref().unwrap_or_default();
-            let accepted = Acceptance { cluster, kind, namespace, name, number: row.number, by };
-            self.is_signed_version(&accepted, &row.signature)
+            let config = Some(config_hash(&row.config));
+            let accepted = Acceptance { cluster, kind, namespace, name, number: row.number, by, config };
+            self.is_accepted(&accepted, &row.signature)
         })
         .await
     }
@@ -150,7 +170,19 @@ impl Ledger {
     ) -> Result<bool> {
         let ObjectVersion { cluster, kind, namespace, name, .. } = version;
         let number = version.number as i32;
-        let signed = Acceptance { cluster, kind, namespace, name, number, by: &person.0 };
+        let query = sqlx::query_scalar!(
+            r#"select config::text as "config!" from object_version
+               where cluster = $1 and kind = $2 and namespace = $3 and name = $4 and number = $5"#,
+            cluster,
+            kind,
+            namespace,
+            name,
+            number
+        );
+        let config = query.fetch_optional(&self.pool).await.map_err(sql("read a version"))?;
+        let Some(config) = config else { return Ok(false) };
+        let config = Some(config_hash(&config));
+        let signed = Acceptance { cluster, kind, namespace, name, number, by: &person.0, config };
         let object = format!("{cluster}: {namespace}/{kind} {name}");
         let body =
             json!({ "object": object, "version": number, "person": person, "changes": version.changes });

@@ -9,7 +9,7 @@ use chrono::{DateTime, Utc};
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::json;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct NewEvent {
@@ -123,10 +123,19 @@ impl Ledger {
         query.fetch_all(&self.pool).await.map_err(sql("find clusters that are not watched any more"))
     }
 
-    /// Returns the last event of this source for each active alert of a cluster, followed by events
-    /// that have not been applied to incidents yet.
+    /// Returns the last event of this source for each active alert of a cluster. Events that have
+    /// not been applied to incidents yet count too: they can begin and end alerts.
     pub async fn active_reports(&self, cluster: &str, source: &str) -> Result<Vec<Event>> {
         let wrong = sql("read the active alerts of a cluster");
+        // Read the waiting events first. Otherwise both queries could miss an event that is applied
+        // between them.
+        let query = sqlx::query_as!(
+            EventRow,
+            r#"select id, key, source, body::text as "body!", at, signature from event_waiting where source = $1"#,
+            source
+        );
+        let mut waiting = query.fetch_all(&self.pool).await.map_err(wrong)?;
+        waiting.sort_by_key(|row| row.id);
         // Compare as text, because JSON functions of PostgreSQL fail if a text contains `\u0000`.
         let query = sqlx::query_scalar!(
             r#"select row_to_json(t)::text as "alert!" from trouble t
@@ -135,16 +144,14 @@ impl Ledger {
             source
         );
         let alerts = query.fetch_all(&self.pool).await.map_err(wrong)?;
-        let query = sqlx::query_as!(
-            EventRow,
-            r#"select id, key, source, body::text as "body!", at, signature from event_waiting where source = $1"#,
-            source
-        );
-        let waiting = query.fetch_all(&self.pool).await.map_err(wrong)?;
         let waiting = waiting.iter().filter(|row| row.is_signed(self));
         let waiting = waiting.filter_map(|row| self.readable("event", &row.body));
         let alerts = alerts.iter().filter_map(|alert| self.last_event(alert));
         let alerts = alerts.filter(|event| event.source == source);
-        Ok(alerts.chain(waiting).filter(|event: &Event| event.state == State::Firing).collect())
+        let mut last = BTreeMap::new();
+        for event in alerts.chain(waiting) {
+            last.insert(event.fingerprint, event);
+        }
+        Ok(last.into_values().filter(|event| event.state == State::Firing).collect())
     }
 }

@@ -79,6 +79,7 @@ struct InboxRow {
     place: String,
     /// The event, encrypted because a typed command can contain a link code.
     event: String,
+    /// Encrypted, because this address is enough to read private answers and to post as Petrel.
     reply_to: Option<String>,
     at: DateTime<Utc>,
     token: i64,
@@ -98,6 +99,20 @@ struct SignedMessage<'a> {
     at: i64,
 }
 
+/// Identifies the event to which an encrypted reply address belongs.
+fn reply_of(event: Uuid, place: &str) -> impl Serialize {
+    ("reply", event, place)
+}
+
+/// Decrypts the reply address of an event. Returns `None` if the address is forged, or if an older
+/// version stored it as clear text. The answer can then be lost, for example in a Slack channel
+/// without Petrel's app.
+pub(super) fn reply_address(keys: &Keys, event: Uuid, place: &str, column: Option<&str>) -> Option<String> {
+    decrypt::<String>(keys, &reply_of(event, place), column?)
+        .inspect_err(|_| tracing::warn!(%event, "cannot decrypt a reply address; answering without it"))
+        .ok()
+}
+
 impl InboxRow {
     fn signed(&self) -> SignedMessage<'_> {
         SignedMessage {
@@ -112,13 +127,14 @@ impl InboxRow {
     }
 
     fn inbound(self, keys: &Keys) -> Result<Inbound, String> {
+        let reply_to = reply_address(keys, self.id, &self.place, self.reply_to.as_deref());
         Ok(Inbound {
             id: InboxId(self.id),
             key: self.key,
             actor: self.actor.parse().map_err(|error: NotAnActor| error.to_string())?,
             place: Place(self.place),
             event: decrypt(keys, &("message", self.id), &self.event)?,
-            reply_to: self.reply_to,
+            reply_to,
             at: timestamp(self.at),
             token: self.token,
         })
@@ -142,13 +158,15 @@ impl Ledger {
         let corrupt = |why: String| LedgerError::Corrupt { what: "receive an event", why };
         let id = InboxId::new().0;
         let event = encrypt(&self.keys, &("message", id), &arrival.event);
+        let reply_to =
+            arrival.reply_to.as_ref().map(|to| encrypt(&self.keys, &reply_of(id, &arrival.place.0), to));
         let signed = SignedMessage {
             id,
             key: &arrival.key,
             actor: arrival.actor.as_str(),
             place: &arrival.place.0,
             event: &event,
-            reply_to: arrival.reply_to.as_deref(),
+            reply_to: reply_to.as_deref(),
             at: micros(now),
         };
         let query = sqlx::query_as!(
@@ -163,7 +181,7 @@ impl Ledger {
             arrival.actor.as_str(),
             arrival.place.0,
             event,
-            arrival.reply_to,
+            reply_to,
             utc(now),
             worker,
             lease.as_secs_f64(),

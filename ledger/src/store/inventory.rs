@@ -6,7 +6,9 @@ use crate::{
     KnownObject, Ledger, ObjectVersion, Result, SeenConfiguration, SeenObject, SeenObjects, Target, sql,
 };
 use jiff::{SignedDuration, Timestamp};
+use serde::Serialize;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, Postgres, QueryBuilder};
 use uuid::Uuid;
 
@@ -82,6 +84,24 @@ pub struct WatchedCluster {
     pub missing: Vec<String>,
 }
 
+/// The signed fields of a version.
+#[derive(Serialize)]
+pub(super) struct SignedVersion<'a> {
+    pub cluster: &'a str,
+    pub kind: &'a str,
+    pub namespace: &'a str,
+    pub name: &'a str,
+    pub number: i32,
+    pub request: Option<Uuid>,
+    /// See [`config_hash`].
+    pub config: String,
+}
+
+/// Hashes the text of the column `config`. Its type is `json`, so Postgres keeps the exact text.
+pub(super) fn config_hash(text: &str) -> String {
+    hex::encode(Sha256::digest(text))
+}
+
 impl Ledger {
     /// Stores objects that the watcher of a cluster has seen. Repeating the call changes nothing.
     pub async fn store_inventory(&self, cluster: &str, seen: &mut SeenObjects, now: Timestamp) -> Result<()> {
@@ -116,7 +136,7 @@ impl Ledger {
             utc(now)
         );
         query.execute(&mut *tx).await.map_err(failed)?;
-        store_versions(&mut tx, cluster, &mut seen.seen).await.map_err(failed)?;
+        store_versions(self, &mut tx, cluster, &mut seen.seen).await.map_err(failed)?;
         tx.commit().await.map_err(failed)
     }
 
@@ -124,7 +144,7 @@ impl Ledger {
     pub async fn store_unwatched(&self, cluster: &str, seen: &mut [SeenObject]) -> Result<()> {
         let failed = sql("store versions");
         let mut connection = self.pool.acquire().await.map_err(failed)?;
-        store_versions(&mut connection, cluster, seen).await.map_err(failed)
+        store_versions(self, &mut connection, cluster, seen).await.map_err(failed)
     }
 
     /// Returns kind, uid and digest of each existing object, as the last watcher stored them.
@@ -271,6 +291,7 @@ impl Ledger {
     }
 
     /// Returns the configuration of an object in one version, as in [`SeenConfiguration::doc`].
+    /// The result may be forged, so only show it. Plans use [`Ledger::signed_configuration`].
     pub async fn configuration(&self, target: &Target, number: u32) -> Result<Option<Value>> {
         let query = sqlx::query_scalar!(
             r#"select config::text as "config!" from object_version
@@ -284,11 +305,46 @@ impl Ledger {
         let config = query.fetch_optional(&self.pool).await.map_err(sql("read a version"))?;
         Ok(config.and_then(|config| self.readable("version", &config)))
     }
+
+    /// Like [`Ledger::configuration`], but also returns `None` if Petrel did not sign the version.
+    pub async fn signed_configuration(&self, target: &Target, number: u32) -> Result<Option<Value>> {
+        let Target { cluster, kind, name, .. } = target;
+        let (namespace, number) = (target.namespace.as_deref().unwrap_or_default(), number as i32);
+        let query = sqlx::query!(
+            r#"select request, config::text as "config!", signature from object_version
+               where cluster = $1 and kind = $2 and namespace = $3 and name = $4 and number = $5"#,
+            cluster,
+            kind,
+            namespace,
+            name,
+            number
+        );
+        let row = query.fetch_optional(&self.pool).await.map_err(sql("read a version"))?;
+        let Some(row) = row else { return Ok(None) };
+        let (request, config) = (row.request, config_hash(&row.config));
+        let version = SignedVersion { cluster, kind, namespace, name, number, request, config };
+        if !self.is_signed_version(&version, row.signature.as_deref()) {
+            return Ok(None);
+        }
+        Ok(self.readable("version", &row.config))
+    }
+
+    /// Whether Petrel signed this version. Only a wrong signature counts as a forged row, because
+    /// versions can be older than migration 0169, or than all keys in the key file.
+    pub(super) fn is_signed_version(&self, version: &SignedVersion<'_>, signature: Option<&str>) -> bool {
+        let Some(signature) = signature.filter(|signature| self.keys.has_key_of(signature)) else {
+            return false;
+        };
+        let SignedVersion { cluster, kind, namespace, name, number, .. } = version;
+        let what = format!("{number} of {cluster}/{namespace}/{kind}/{name}");
+        self.is_signed("version", what, version, signature)
+    }
 }
 
 /// Stores a new version of each object whose configuration has changed. Keeps the newest 100
 /// versions of an object.
 async fn store_versions(
+    ledger: &Ledger,
     tx: &mut PgConnection,
     cluster: &str,
     seen: &mut [SeenObject],
@@ -302,10 +358,10 @@ async fn store_versions(
     let namespaces: Vec<&str> = seen.iter().map(|(_, namespace, _)| *namespace).collect();
     let names: Vec<&str> = seen.iter().map(|(object, ..)| object.name.as_str()).collect();
     let query = sqlx::query!(
-        r#"/* inventory.newest */ select nth as "nth!", number, at, config::text as "config!"
+        r#"/* inventory.newest */ select nth as "nth!", number, at, request, config::text as "config!", signature
            from unnest($2::text[], $3::text[], $4::text[]) with ordinality as k (kind, namespace, name, nth)
            cross join lateral (
-               select number, at, config from object_version v
+               select number, at, request, config, signature from object_version v
                where cluster = $1 and v.kind = k.kind and v.namespace = k.namespace and v.name = k.name
                order by number desc limit 1) v"#,
         cluster,
@@ -314,17 +370,27 @@ async fn store_versions(
         &names as _
     );
     let newest = query.fetch_all(&mut *tx).await?;
-    let mut before: Vec<Option<(i32, Timestamp, Value)>> = vec![None; seen.len()];
+    let mut before: Vec<Option<(i32, Timestamp, Value, bool)>> = vec![None; seen.len()];
     for row in newest {
+        let nth = row.nth as usize - 1;
+        let (kind, namespace, name) = (kinds[nth], namespaces[nth], names[nth]);
+        let (number, request, config) = (row.number, row.request, config_hash(&row.config));
+        let version = SignedVersion { cluster, kind, namespace, name, number, request, config };
+        let is_signed = ledger.is_signed_version(&version, row.signature.as_deref());
         // If the previous version cannot be read, the new version replaces it.
-        before[row.nth as usize - 1] =
-            Some((row.number, timestamp(row.at), serde_json::from_str(&row.config).unwrap_or_default()));
+        let doc = serde_json::from_str(&row.config).unwrap_or_default();
+        before[nth] = Some((number, timestamp(row.at), doc, is_signed));
     }
     let mut new = Vec::new();
     for ((object, namespace, configurations), before) in seen.iter_mut().zip(before) {
-        let (mut number, stored_at, mut before) = before.unwrap_or_default();
+        let (mut number, stored_at, mut before, mut is_signed) = before.unwrap_or_default();
         for configuration in configurations.iter_mut() {
-            let changes = if number == 0 { Vec::new() } else { configuration.changes(&before) };
+            // `changes` can copy the replicas of the previous version. Never sign forged ones.
+            let changes = match (number, is_signed) {
+                (0, _) => Vec::new(),
+                (_, true) => configuration.changes(&before),
+                (_, false) => configuration.clone().changes(&before),
+            };
             if number > 0 && changes.is_empty() {
                 continue;
             }
@@ -335,11 +401,21 @@ async fn store_versions(
                 (configuration.at, configuration.manager) = (object.changed_at, String::new());
             }
             let SeenConfiguration { doc, at, manager, request, .. } = &*configuration;
+            let version = SignedVersion {
+                cluster,
+                kind: &object.kind,
+                namespace,
+                name: &object.name,
+                number,
+                request: request.map(|request| request.0),
+                config: config_hash(&without_nul(&doc.to_string())),
+            };
             new.push(json!({
                 "cluster": cluster, "kind": object.kind, "namespace": namespace, "name": object.name, "number": number,
                 "at": at, "manager": manager, "request": request, "changes": changes, "config": doc,
+                "signature": ledger.keys.sign("version", &version),
             }));
-            before = doc.clone();
+            (before, is_signed) = (doc.clone(), true);
         }
     }
     if new.is_empty() {

@@ -3,7 +3,9 @@
 use crate::store::time::utc;
 use crate::{Ledger, PictureId, Result, sql};
 use jiff::Timestamp;
+use serde::Serialize;
 use serde_json::Value;
+use sha2::{Digest, Sha256};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredPicture {
@@ -17,26 +19,45 @@ pub struct StoredPicture {
     pub guard: Value,
 }
 
+/// Returns the signed fields of a picture. People see pictures on the cards that they approve.
+fn signed_picture(picture: &StoredPicture) -> impl Serialize {
+    let hash = |bytes: &[u8]| hex::encode(Sha256::digest(bytes));
+    (picture.id.0, &picture.alt, picture.guard.to_string(), hash(picture.svg.as_bytes()), hash(&picture.png))
+}
+
 impl Ledger {
-    /// Stores a picture. Does nothing if the id exists.
+    /// Stores a picture. Replaces a row with the same id, which may be forged.
     pub async fn keep_picture(&self, picture: &StoredPicture, now: Timestamp) -> Result<()> {
+        let wrong = sql("store a picture");
+        let mut tx = self.begin().await.map_err(wrong)?;
+        let query = sqlx::query!("delete from picture where id = $1", picture.id.0);
+        query.execute(&mut *tx).await.map_err(wrong)?;
+        let signature = self.keys.sign("picture", &signed_picture(picture));
         let query = sqlx::query!(
-            "/* picture.keep */ insert into picture (id, alt, svg, png, at, guard) values ($1, $2, $3, $4, $5, $6::text::json)
+            "/* picture.keep */ insert into picture (id, alt, svg, png, at, guard, signature)
+             values ($1, $2, $3, $4, $5, $6::text::json, $7)
              on conflict (id) do nothing",
             picture.id.0,
             picture.alt,
             picture.svg,
             picture.png,
             utc(now),
-            picture.guard.to_string()
+            picture.guard.to_string(),
+            signature
         );
-        query.execute(&self.pool).await.map(drop).map_err(sql("store a picture"))
+        query.execute(&mut *tx).await.map_err(wrong)?;
+        tx.commit().await.map_err(wrong)
     }
 
-    /// Returns `None` if the picture does not exist or was deleted.
+    /// Returns `None` if the picture does not exist, was deleted, or has no valid signature.
     pub async fn picture(&self, id: PictureId) -> Result<Option<StoredPicture>> {
-        let query = sqlx::query!("select alt, svg, png, guard from picture where id = $1", id.0);
+        let query = sqlx::query!("select alt, svg, png, guard, signature from picture where id = $1", id.0);
         let row = query.fetch_optional(&self.pool).await.map_err(sql("read a picture"))?;
-        Ok(row.map(|row| StoredPicture { id, alt: row.alt, svg: row.svg, png: row.png, guard: row.guard }))
+        let Some(row) = row else { return Ok(None) };
+        // Earlier versions did not sign pictures, so a missing signature raises no alarm.
+        let Some(signature) = row.signature else { return Ok(None) };
+        let picture = StoredPicture { id, alt: row.alt, svg: row.svg, png: row.png, guard: row.guard };
+        let is_signed = self.is_signed("picture", id.0, &signed_picture(&picture), &signature);
+        Ok(is_signed.then_some(picture))
     }
 }

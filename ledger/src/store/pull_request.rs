@@ -15,6 +15,10 @@ pub struct PullRequest {
     /// The address of the pull request's web page.
     pub url: String,
     pub state: PullState,
+    /// The branch for which Petrel opened the pull request. Rows from before migration 0168 have
+    /// none, and neither has their signature.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,7 +26,7 @@ pub struct PullRequest {
 pub enum PullState {
     Open,
     Merged,
-    /// The pull request was closed without a merge.
+    /// The pull request was closed without a merge into its `base`.
     Closed,
 }
 
@@ -50,8 +54,8 @@ impl Ledger {
         let mut tx = self.begin().await.map_err(wrong)?;
         let query = sqlx::query!(
             "/* pull_request.keep */ insert into pull_request
-                 (request, repository, number, url, state, opened_at, due_at, signature)
-             values ($1, $2, $3, $4, $5, $6, $7, $8)
+                 (request, repository, number, url, state, opened_at, due_at, signature, base)
+             values ($1, $2, $3, $4, $5, $6, $7, $8, $9)
              on conflict (request) do update
              set state = excluded.state, due_at = excluded.due_at, signature = excluded.signature
              where pull_request.state = 'open' and excluded.state <> 'open'",
@@ -62,7 +66,8 @@ impl Ledger {
             pull.state.as_str(),
             utc(now),
             (pull.state == PullState::Open).then(|| utc(now)),
-            self.keys.sign("pull request", &(request, pull))
+            self.keys.sign("pull request", &(request, pull)),
+            pull.base
         );
         let written = query.execute(&mut *tx).await.map_err(wrong)?;
         if written.rows_affected() > 0 {

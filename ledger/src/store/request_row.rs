@@ -4,8 +4,8 @@ use crate::store::error::corrupt;
 use crate::store::rows::{read, without_nul};
 use crate::store::time::micros;
 use crate::{
-    Actor, Ask, Keys, Ledger, NotADigest, NotAnActor, Person, Place, Request, RequestId, RequestState,
-    Result, Target,
+    Actor, Ask, Decision, Keys, Ledger, NotADigest, NotAnActor, Person, Place, Request, RequestId,
+    RequestState, Result, Target,
 };
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -41,6 +41,7 @@ pub(super) struct RequestRow {
     pub plan: Box<RawValue>,
     /// The digest as PostgreSQL writes it: `\x` and hexadecimal digits.
     pub digest: String,
+    /// A [`StoredDecision`].
     pub decision: Box<RawValue>,
     pub policy: String,
     pub state: String,
@@ -55,10 +56,22 @@ pub(super) struct RequestRow {
     pub success_signature: Option<String>,
 }
 
+/// The column `decision`, which [`SignedPlan`] covers. A new signed column for the groups would
+/// look forged to the previous version during an upgrade.
+#[derive(Serialize, Deserialize)]
+struct StoredDecision {
+    #[serde(flatten)]
+    decision: Decision,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    oidc_groups: Vec<String>,
+}
+
 impl RequestRow {
     /// Creates the signed row of a request that nobody has cancelled.
     pub fn new(request: &Request, keys: &Keys) -> Result<RequestRow> {
         let Request { ask, plan, .. } = request;
+        let decision =
+            StoredDecision { decision: request.decision.clone(), oidc_groups: ask.oidc_groups.clone() };
         let mut row = RequestRow {
             id: request.id.0,
             key: ask.key.clone(),
@@ -82,7 +95,7 @@ impl RequestRow {
             revision: request.revision as i32,
             plan: document(plan)?,
             digest: format!("\\x{}", request.digest),
-            decision: document(&request.decision)?,
+            decision: document(&decision)?,
             policy: request.policy.clone(),
             state: request.state.as_str().into(),
             note: request.note.clone(),
@@ -112,10 +125,12 @@ impl RequestRow {
     /// Converts the row to a request. Leaves out cancellation and success, which need signatures.
     fn request(self) -> Result<Request> {
         let unreadable = |error: &dyn std::fmt::Display| corrupt("read a request", error);
+        let StoredDecision { decision, oidc_groups } = read(self.decision.get())?;
         let ask = Ask {
             key: self.key,
             actor: self.actor.parse().map_err(|error: NotAnActor| unreadable(&error))?,
             person: Person(self.person),
+            oidc_groups,
             place: self.place.map(Place),
             line: self.line,
             action: self.action,
@@ -141,7 +156,7 @@ impl RequestRow {
             revision: self.revision.unsigned_abs(),
             plan: read(self.plan.get())?,
             digest: self.digest.parse().map_err(|error: NotADigest| unreadable(&error))?,
-            decision: read(self.decision.get())?,
+            decision,
             policy: self.policy,
             state: state.ok_or_else(|| unreadable(&self.state))?,
             note: self.note,

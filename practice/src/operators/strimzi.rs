@@ -21,6 +21,9 @@ const RESTART: &str = "strimzi.io/manual-rolling-update";
 const PARTITIONS: &str = "practice.petrel.dev/partitions";
 /// Annotation of a StrimziPodSet with the uids of the pods that still have to restart.
 const RESTARTING: &str = "practice.petrel.dev/restarting";
+/// Annotation of a KafkaNodePool. With the value `forget`, the operator removes the annotation
+/// [`RESTART`] and restarts nothing, as in Strimzi's issue 13165.
+const FAULT: &str = "practice.petrel.dev/restart";
 
 /// Returns the StrimziPodSets of a Kafka cluster.
 pub(super) fn pod_sets<'s>(
@@ -129,6 +132,12 @@ pub(super) fn pool(control: &mut Control<'_>, place: &Key, pool: &Arc<Value>) {
     }
     control.work.notice(Task::Operator(key(KAFKAS, &place.namespace, &cluster)));
     let Some(set) = control.store.get_key(&pods) else { return };
+    if annotation(pool, FAULT) == Some("forget") && annotation(&set, RESTART).is_some() {
+        let mut new = (*set).clone();
+        object::remove(&mut new, &["metadata", "annotations", RESTART]);
+        update(control, &pods, new);
+        return;
+    }
     if !is_settled(control, &pods, &set) {
         return;
     }
@@ -322,6 +331,10 @@ pub(crate) fn samples(store: &Store) -> Vec<Sample> {
             ];
             let name = "kafka_server_replicamanager_underreplicatedpartitions";
             out.push(Sample::new(name, &labels, 5.0 * lacking as f64));
+            if id(&pod).is_some_and(|id| needed.contains(&id)) {
+                let copies = needed.len().min(3) as f64;
+                out.push(Sample::new("kafka_cluster_partition_replicascount", &labels, copies));
+            }
         }
     }
     out

@@ -39,9 +39,10 @@ const ALLOWED: &[c_long] = &[
     SYS_setresuid, SYS_setresgid, SYS_setreuid, SYS_setregid, SYS_setfsuid, SYS_setfsgid, SYS_gettimeofday, SYS_clock_gettime,
     SYS_clock_getres, SYS_times, SYS_getitimer, SYS_setitimer, SYS_timer_create, SYS_timer_settime, SYS_timer_gettime,
     SYS_timer_getoverrun, SYS_timer_delete, SYS_uname, SYS_sysinfo, SYS_getrandom,
-    // Sockets connect processes of the sandbox. `compile` allows `socket` only for Unix sockets.
-    SYS_socketpair, SYS_bind, SYS_listen, SYS_accept, SYS_accept4, SYS_connect, SYS_shutdown, SYS_sendto, SYS_recvfrom, SYS_sendmsg,
-    SYS_recvmsg, SYS_sendmmsg, SYS_recvmmsg, SYS_getsockname, SYS_getpeername, SYS_getsockopt, SYS_setsockopt,
+    // Pairs of sockets connect processes of the sandbox. `socket` and `connect` are missing on
+    // purpose: neither Landlock nor a read-only mount protects a Unix socket in a shared folder.
+    SYS_shutdown, SYS_sendto, SYS_recvfrom, SYS_sendmsg, SYS_recvmsg,
+    SYS_sendmmsg, SYS_recvmmsg, SYS_getsockname, SYS_getpeername, SYS_getsockopt, SYS_setsockopt,
 ];
 
 /// Older system calls that exist only on x86-64.
@@ -78,8 +79,13 @@ pub fn compile() -> Result<BpfProgram, seccompiler::BackendError> {
         | CLONE_NEWCGROUP;
     rules
         .insert(SYS_clone, vec![SeccompRule::new(vec![when(0, SeccompCmpOp::MaskedEq(spaces as u64), 0)?])?]);
-    // Allow only Unix sockets: no network and no netlink.
-    rules.insert(SYS_socket, vec![SeccompRule::new(vec![when(0, SeccompCmpOp::Eq, AF_UNIX as u64)?])?]);
+    // Allow no pairs of datagram sockets, because they can send to any path. Rust's standard
+    // library needs `SOCK_SEQPACKET` to start a process. The mask removes flags from the type.
+    let pair = |kind: c_int| {
+        let is_unix = when(0, SeccompCmpOp::Eq, AF_UNIX as u64)?;
+        SeccompRule::new(vec![is_unix, when(1, SeccompCmpOp::MaskedEq(0xf), kind as u64)?])
+    };
+    rules.insert(SYS_socketpair, vec![pair(SOCK_STREAM)?, pair(SOCK_SEQPACKET)?]);
     // Allow all `ioctl` calls except those that type input into a terminal.
     let typing = [when(1, SeccompCmpOp::Ne, TIOCSTI)?, when(1, SeccompCmpOp::Ne, TIOCLINUX)?];
     rules.insert(SYS_ioctl, vec![SeccompRule::new(typing.into())?]);
@@ -100,7 +106,7 @@ mod tests {
     fn the_filter_compiles_and_lists_no_call_twice() {
         compile().expect("a program");
         let mut calls: Vec<_> =
-            ALLOWED.iter().chain(OLDER).chain(&[SYS_clone, SYS_socket, SYS_ioctl]).collect();
+            ALLOWED.iter().chain(OLDER).chain(&[SYS_clone, SYS_socketpair, SYS_ioctl]).collect();
         calls.sort_unstable();
         assert!(calls.windows(2).all(|pair| pair[0] != pair[1]));
     }

@@ -69,6 +69,7 @@ async fn an_account_that_may_only_read_is_told_what_it_cannot_do() {
     let said =
         add(&["staging", "--context", "other", "--read-only", "--config", config], &cluster.kubeconfig).await;
     assert!(said.contains("patch deployments.apps") && said.contains("restart"), "{said}");
+    assert!(said.contains("created the account"), "{said}");
     let entry = std::fs::read_to_string(folder.path().join("staging.cluster.toml")).expect("the entry");
     let entry: toml::Table = toml::from_str(&entry).expect("TOML");
     let expected = json!({"cluster": [{"name": "staging", "kubeconfig": "staging.kubeconfig", "watch": false, "impersonate": false, "labels": {"production": "true"}}]});
@@ -77,6 +78,7 @@ async fn an_account_that_may_only_read_is_told_what_it_cannot_do() {
     // Repeating the command, for example for a new token, adds no rights.
     let again = ["staging", "--context", "other", "--config", config];
     let said = add(&again, &cluster.kubeconfig).await;
+    assert!(said.contains("found the existing account"), "{said}");
     assert!(said.contains("kept its existing roles") && said.contains("patch deployments.apps"), "{said}");
     let said = add(&[&again[..], &["--replace-roles"]].concat(), &cluster.kubeconfig).await;
     assert!(!said.contains("not allowed"), "{said}");

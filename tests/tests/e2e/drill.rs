@@ -1,5 +1,6 @@
 //! Tests drills, which cause faults on purpose: the faults, their removal and the reports.
 
+use super::heal::incident;
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::fs;
@@ -12,8 +13,19 @@ use tokio::process::Command;
 /// Healing rules for one namespace only. Other tests may use the same real cluster, and the rules
 /// must not change their workloads.
 const RULES: &str = r#"
+rule "useless" {
+  on event "CrashLoopBackOff" where namespace == "NAMESPACE" and workload == "cart"
+  then [ scale("deploy/checkout", replicas: 3) ]
+  verify within 5m { alert resolved }
+}
+
+rule "temporary" {
+  on event "CrashLoopBackOff" where namespace == "NAMESPACE" and workload == "search"
+  then [ scale(workload, replicas: 3, for: 1h) ]
+}
+
 rule "back" {
-  on event "CrashLoopBackOff" where namespace == "NAMESPACE"
+  on event "CrashLoopBackOff" where namespace == "NAMESPACE" and workload == "checkout"
   then [ rollback(workload) ]
   verify within 5m { alert resolved, rollout healthy }
   else [ escalate("console:alerts") ]
@@ -87,6 +99,7 @@ async fn a_drill_is_reported_and_a_suite_fails_if_healing_gets_worse() {
     let console = Console::sign_in(&env.replicas[0].base, &token("ann")).await.expect("the console");
     let page = console.page(&format!("/drills/{id}")).await.expect("the page");
     assert!(page.contains("<svg class=\"stages\"") && page.contains("by rule"), "{page}");
+    assert!(page.contains("<p>Healed in "), "{page}");
     assert!(console.page("/drills").await.expect("the list").contains(&format!("/drills/{id}")));
 
     // The cooldown prevents a second repair so soon, so the suite must fail.
@@ -98,6 +111,31 @@ async fn a_drill_is_reported_and_a_suite_fails_if_healing_gets_worse() {
     .await;
     assert_eq!(code, Some(1), "{said}");
     assert!(said.contains("not healed; last time healing") && said.contains("0 of 2"), "{said}");
+}
+
+#[tokio::test]
+async fn a_rule_gets_neither_credit_nor_blame_for_what_a_drill_does() {
+    let env = environment().await;
+    env.cluster.deployment("checkout", 2).await.expect("a deployment");
+    let mut drills = Vec::new();
+    for name in ["cart", "search"] {
+        env.cluster.deployment(name, 2).await.expect("a deployment");
+        let line = format!("drill crash-loop deploy/{name} --for 10m -n {} -c test", env.cluster.namespace);
+        drills.push(env.api("ann").request_for(&line).await);
+    }
+    let has = |rule: &'static str, result: &'static str| {
+        move |doc: &Value| doc["healings"][0]["rule"] == rule && doc["healings"][0]["result"] == result
+    };
+    let refused = incident(&env, "a refused temporary change", has("temporary", "notdone")).await;
+    assert_eq!(refused["healings"][0]["has_no_request"], true);
+
+    let is_fixing =
+        |doc: &Value| doc["healings"][0]["rule"] == "useless" && doc["times"]["acted"].is_string();
+    let fixing = incident(&env, "the useless fix", is_fixing).await;
+    env.succeeds(fixing["healings"][0]["request"].as_str().expect("a request")).await;
+    env.api("ann").cancel(&drills[0]).await.expect("an answer");
+    incident(&env, "the end of the useless fix", has("useless", "ineffective")).await;
+    env.api("ann").cancel(&drills[1]).await.expect("an answer");
 }
 
 #[tokio::test]

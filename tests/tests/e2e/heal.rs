@@ -175,7 +175,10 @@ async fn a_resolved_alert_cancels_its_request_and_ends_the_incident() {
 
 #[tokio::test]
 async fn forged_large_and_invalid_alerts_are_refused_and_repeated_ones_ignored() {
-    let env = environment(1).await;
+    let mut env = environment(0).await;
+    let (old, new) = (hook::TOKEN, "the-next-token-0123456789abcdef");
+    std::fs::write(env.folder().join("hook.token"), format!("{old}\n{new}\n")).expect("two tokens");
+    env.start().await.expect("a replica");
     let hook = hook(&env);
     let labels = json!({"alertname": "Nobody", "namespace": "shop", "deployment": "x"});
     let body = hook::message(&[alert(labels, Timestamp::now(), None)]).to_string().into_bytes();
@@ -186,7 +189,7 @@ async fn forged_large_and_invalid_alerts_are_refused_and_repeated_ones_ignored()
         ("/hook/alertmanager/other", hook::TOKEN, body.clone(), 401),
         ("/hook/grafana/prom", hook::TOKEN, body.clone(), 401),
         (path, hook::TOKEN, b"{".to_vec(), 400),
-        (path, hook::TOKEN, b"[]".to_vec(), 400),
+        (path, new, b"[]".to_vec(), 400),
         (path, hook::TOKEN, br#"{"version": "3", "alerts": []}"#.to_vec(), 400),
         (path, hook::TOKEN, hook::message(&[json!({"status": "odd"})]).to_string().into_bytes(), 422),
     ] {

@@ -446,6 +446,39 @@ fn nobody_replaces_petrels_own_pods_through_petrel() {
 }
 
 #[test]
+fn whole_numbers_of_any_size_stay_integers() {
+    let Some(helm) = Helm::find() else { return };
+    let objects = helm.render("{config: {intake: [{per_minute: 12000000, max_mib: 5, share: 0.5}]}}");
+    let text = objects.iter().find_map(|object| object["data"]["petrel.toml"].as_str()).expect("petrel.toml");
+    for line in ["per_minute = 12000000\n", "max_mib = 5\n", "share = 0.5\n"] {
+        assert!(text.contains(line), "{text}");
+    }
+}
+
+#[test]
+fn the_alerts_of_the_chart_watch_only_their_own_installation() {
+    let Some(helm) = Helm::find() else { return };
+    let objects = helm.render("{monitoring: {serviceMonitor: true, alerts: true}}");
+    let alerts = objects.iter().find(|object| object["kind"] == "PrometheusRule").expect("alerts");
+    let groups = alerts["spec"]["groups"].as_array().expect("groups");
+    for rule in groups.iter().flat_map(|group| group["rules"].as_array().expect("rules")) {
+        let query = rule["expr"].as_str().expect("a query");
+        let selectors = query.matches("{namespace=\"petrel\"").count();
+        assert_eq!(selectors, query.matches("petrel_").count(), "{query}");
+    }
+}
+
+#[test]
+fn secrets_of_a_backup_have_no_labels_that_an_upgrade_changes() {
+    let Some(helm) = Helm::find() else { return };
+    let objects = helm.render("{operations: {enabled: true}}");
+    for secret in objects.iter().filter(|object| object["kind"] == "Secret") {
+        let labels = secret["metadata"]["labels"].to_string();
+        assert!(!labels.contains("version") && !labels.contains("helm.sh/chart"), "{labels}");
+    }
+}
+
+#[test]
 fn a_wrong_value_is_refused_with_its_name() {
     let Some(helm) = Helm::find() else { return };
     for (values, name) in

@@ -243,6 +243,14 @@ async fn slack_has_several_sockets_that_are_replaced_without_a_gap() {
     slack.drop_sockets();
     env.connected_to_slack().await;
     assert!(by.say("ann", "whoami").await.text.contains("ann"), "after all sockets broke");
+
+    let url = format!("{}/metrics", env.replicas[0].base);
+    wait::until("the metrics to count the connections", || async {
+        let text = tests::http::client().get(&url).send().await.ok()?.text().await.ok()?;
+        let has = |series: &str| text.contains(&format!("petrel_chat_connected{series}\n"));
+        (has("{platform=\"slack\"} 2") && has("{platform=\"discord\"} 1")).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -405,6 +413,11 @@ async fn petrel_check_says_what_is_missing_and_how_to_fix_it() {
     let mut said = vec![checked(&env, "before the first start").await];
     env.start().await.expect("a replica");
     said.push(checked(&env, "all as it should be").await);
+    let mut check = tokio::process::Command::new(tests::process::program("petrel"));
+    check.args(["check", "--config"]).arg(env.config());
+    check.envs([("HTTP_PROXY", "http://127.0.0.1:9"), ("NO_PROXY", "example.org")]);
+    let printed = String::from_utf8(check.output().await.expect("petrel check").stdout).expect("text");
+    assert!(printed.contains("slack: the bot token belongs to"), "Slack needs no proxy: {printed}");
     let right = std::fs::read_to_string(env.config()).expect("the config");
     let wrong = right
         .replace(&format!("application_id = \"{}\"", discord::APP), "application_id = \"1\"")
@@ -430,6 +443,6 @@ async fn petrel_check_says_what_is_missing_and_how_to_fix_it() {
     env.discord().away(true);
     let away = checked(&env, "platforms out of reach").await;
     for platform in [env.slack().url(), env.discord().url()] {
-        assert!(away.contains(&format!("can this machine reach {platform}?")), "{away}");
+        assert!(away.contains(&format!("can this machine reach {platform}")), "{away}");
     }
 }

@@ -5,6 +5,7 @@ use crate::{
     access::guard::{self, Guard},
     cards::card::{Button, Card, Code, FIX, LOG_OF, StepLine, Table, Tone},
 };
+use actions::policy::Access;
 use heal::{
     event::Event,
     incident::{Alert, End, Handling, HealingResult, Incident, Task},
@@ -29,7 +30,12 @@ pub fn incident(
     let place = incident.group.place();
     let since = incident.times.began;
     let fix = request.map(|view| (view.request.id, view.request.state));
-    let mut fields = request.map(|view| fix_fields(incident, handling, view)).unwrap_or_default();
+    let is_idle = incident.end.is_none() && handling.course.is_none();
+    // After a step of a rule, the reason can describe the target of this step.
+    let reason = rests(handling).filter(|_| is_idle && (request.is_some() || handling.request.is_some()));
+    // The reason comes first, because rooms fold the fix and all fields after it.
+    let mut fields = Vec::from_iter(reason.map(|(_, why)| (FIX[1].to_string(), upper(why))));
+    fields.extend(request.map(|view| fix_field(handling, view)));
     fields.extend([
         ("Active alerts".to_string(), incident.active.to_string()),
         ("Severity".to_string(), format!("{} of 5", incident.severity)),
@@ -63,7 +69,7 @@ pub fn incident(
         link: Some(format!("/incidents/{id}")),
         status: Some(status(incident, handling, fix)),
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
-        text: text(incident, handling, fix),
+        text: text(incident, handling, fix, reason.is_some()),
         fields,
         steps: incident.healings.iter().map(|healing| step(healing, fix)).collect(),
         buttons: buttons(incident),
@@ -73,15 +79,27 @@ pub fn incident(
         digest: Some("0".repeat(64)),
         finished: incident.end.is_some(),
         guard: Guard {
-            fix: request.map(|view| guard::fix(&view.request)),
+            fix: match request {
+                Some(view) => Some(guard::fix(&view.request)),
+                None => reason.map(|_| unplanned(incident, handling)),
+            },
             ..Guard::incident(&incident.group)
         },
         ..Card::titled(tone(incident, handling, fix), format!("{} at {place}", names.join(", ")))
     }
 }
 
-/// Describes the requested fix, and why no further fix follows.
-fn fix_fields(incident: &Incident, handling: &Handling, view: &RequestView) -> Vec<(String, String)> {
+/// The permission to read why a step ended without a request. If its target is unknown, readers
+/// need the permission for all namespaces.
+fn unplanned(incident: &Incident, handling: &Handling) -> Access {
+    match &handling.unplanned {
+        Some((action, target)) => guard::no_plan(action, target),
+        None => guard::requests(incident.group.cluster().unwrap_or_default()),
+    }
+}
+
+/// Describes the requested fix.
+fn fix_field(handling: &Handling, view: &RequestView) -> (String, String) {
     let request = &view.request;
     let is_manual = handling.request != Some(request.id);
     let state = match request.state {
@@ -93,11 +111,7 @@ fn fix_fields(incident: &Incident, handling: &Handling, view: &RequestView) -> V
     let by = if is_manual { format!(", requested by {}", request.ask.person) } else { String::new() };
     let approved = approved_by(view).map(|names| format!(", approved by {names}")).unwrap_or_default();
     let text = format!("{}{by}{approved}, request {}{state}", title(request), request.id.short());
-    let is_idle = incident.end.is_none() && handling.course.is_none();
-    let reason = rests(handling).filter(|_| is_idle).map(|(_, why)| upper(why));
-    // The reason comes first, because rooms fold the fix and all fields after it.
-    let reason = reason.map(|reason| (FIX[1].to_string(), reason));
-    reason.into_iter().chain([(FIX[0].to_string(), text)]).collect()
+    (FIX[0].to_string(), text)
 }
 
 /// The incident's details and alerts at this moment, without buttons.
@@ -270,7 +284,7 @@ pub fn standing(incident: &Incident, handling: &Handling, needs_approval: bool) 
     (tone(incident, handling, fix), status(incident, handling, fix))
 }
 
-fn text(incident: &Incident, handling: &Handling, fix: Fix) -> Option<String> {
+fn text(incident: &Incident, handling: &Handling, fix: Fix, has_reason_field: bool) -> Option<String> {
     let summary =
         handling.evidence.first().filter(|evidence| !evidence.link).map(|evidence| evidence.text.clone());
     let healing = match (&incident.end, &handling.course) {
@@ -279,9 +293,9 @@ fn text(incident: &Incident, handling: &Handling, fix: Fix) -> Option<String> {
             Some(format!("Rule \"{}\" proposes a fix. It starts after an approval.", course.rule))
         }
         (_, Some(course)) => Some(format!("Rule \"{}\" is running.", course.rule)),
-        (None, None) => rests(handling).map(|(words, why)| match fix {
-            Some(_) => format!("{words}."),
-            None => format!("{words}: {why}."),
+        (None, None) => rests(handling).map(|(words, why)| match has_reason_field {
+            true => format!("{words}."),
+            false => format!("{words}: {why}."),
         }),
     };
     let lines: Vec<String> = summary.into_iter().chain(healing).collect();
@@ -304,10 +318,12 @@ fn step(healing: &heal::incident::Healing, fix: Fix) -> StepLine {
         None => ("working", "in progress"),
         Some(HealingResult::Effective) => ("done", "helped"),
         Some(HealingResult::Ineffective) => ("failed", "did not help"),
-        Some(HealingResult::NotDone) => ("waiting", "not run"),
+        Some(HealingResult::NotDone) if fix == Some((healing.request, RequestState::Denied)) => {
+            ("waiting", "denied, nothing was changed")
+        }
+        Some(HealingResult::NotDone) => ("waiting", "nothing was changed"),
     };
-    let id = healing.request.short();
-    StepLine { state: state.into(), text: format!("rule \"{}\", request {id}: {result}", healing.rule) }
+    StepLine { state: state.into(), text: format!("{}: {result}", healing.words()) }
 }
 
 fn buttons(incident: &Incident) -> Vec<Button> {

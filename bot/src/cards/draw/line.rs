@@ -103,6 +103,17 @@ pub fn recovery(
     })
 }
 
+/// Says that the paging service has not accepted the page about an incident.
+pub fn not_paged(incident: &Incident, labels: &BTreeMap<String, String>) -> Card {
+    let says = "paging failed. Petrel keeps trying; call the person on call yourself";
+    Card {
+        cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
+        link: Some(format!("/incidents/{}", incident.id)),
+        guard: Guard::incident(&incident.group),
+        ..Card::titled(Tone::Urgent, format!("{}: {says}", incident.group.place()))
+    }
+}
+
 fn approval(view: &RequestView) -> String {
     approved_by(view).map(|names| format!(", approved by {names}")).unwrap_or_default()
 }

@@ -4,7 +4,7 @@ use super::{
     badge,
     fields::fields,
     head,
-    state::{failed_verification, is_past_time, sentence, status, temporary, tone},
+    state::{failed_verification, is_not_undone, is_past_time, sentence, status, temporary, tone},
     steps::{checks, steps},
     time,
     title::title,
@@ -92,10 +92,11 @@ pub fn details(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
     card
 }
 
-/// Alerts a person that the result of a run is unknown.
+/// Alerts a person that the result of a run is unknown, or that its undo has failed.
 pub fn alarm(view: &RequestView, labels: &BTreeMap<String, String>, now: Timestamp) -> Card {
     let mut card = self::request(view, labels, now);
-    card.title = format!("Result unknown: {}", view.request.plan.summary);
+    let result = if is_not_undone(&view.request) { "Not undone" } else { "Result unknown" };
+    card.title = format!("{result}: {}", view.request.plan.summary);
     card.code = None;
     // Omit the buttons. This message links to the request's own card, which has them.
     (card.buttons, card.request, card.digest) = (Vec::new(), None, None);

@@ -71,6 +71,7 @@ pub(super) fn status(view: &RequestView, past_time: bool) -> String {
         (RequestState::Running | RequestState::Verifying, _) if request.cancel.is_some() => "Stopping".into(),
         (RequestState::Running, _) if temporary(view).is_some() => "In effect".into(),
         (RequestState::Running, _) if waits(view) => "Waiting".into(),
+        _ if is_not_undone(request) => "Not undone".into(),
         (state, _) => upper(state.word()),
     }
 }
@@ -114,6 +115,10 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
         RequestState::Approved => format!("{note}Starts in a moment."),
         RequestState::Running | RequestState::Verifying => match (&request.cancel, view.asks()) {
             (_, Some(asked)) => question_text(asked),
+            // Show a failing undo also after somebody has ended the change early.
+            _ if progress().is_some_and(|line| line.starts_with("Not undone yet")) => {
+                progress().unwrap_or_default()
+            }
             (Some(by), None) => format!("Cancelled by {}. It stops at the next safe point.", identity(by)),
             (None, None) if temporary(view).is_some() => {
                 "This change is temporary. Petrel undoes it at the end.".into()
@@ -132,12 +137,22 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
         RequestState::Cancelled => note,
         RequestState::Failed => format!("{note}Check the target before you try again."),
         RequestState::RolledBack => format!("{note}The previous state was restored."),
+        RequestState::Unknown if is_not_undone(request) => {
+            format!("Petrel could not undo this change. {note}Check {} now.", request.plan.target)
+        }
         RequestState::Unknown => {
             format!("{note}Check {} now: the change may or may not have been made.", request.plan.target)
         }
     };
     let text = text.trim().to_string();
     (!text.is_empty()).then_some(text)
+}
+
+/// Whether Petrel gave up the undo of a temporary change or a drill. Such a request has the state
+/// `Unknown`, because that state calls people.
+pub fn is_not_undone(request: &Request) -> bool {
+    request.state == RequestState::Unknown
+        && request.note.as_deref().is_some_and(|note| note.contains(". Not undone: "))
 }
 
 /// Returns the runner's whole report if a request ended because its verification failed.

@@ -16,8 +16,8 @@ pub fn title(request: &Request) -> String {
 
 /// Returns the change of versions if the plan replaces one image, or `None` for other plans.
 pub(super) fn image_change(plan: &MaskedPlan) -> Option<String> {
-    // A runbook can change the image of another object than its target.
-    if plan.flow.each || plan.changed().len() > 1 {
+    // A drill is no update. A runbook can change the image of another object than its target.
+    if plan.fault().is_some() || plan.flow.each || plan.changed().len() > 1 {
         return None;
     }
     let images = |sign: char| -> Vec<&str> {
@@ -26,6 +26,10 @@ pub(super) fn image_change(plan: &MaskedPlan) -> Option<String> {
     };
     let (&[before], &[after]) = (images('-').as_slice(), images('+').as_slice()) else { return None };
     let [before, after] = [before, after].map(|image| image.trim_matches(['"', ' ']));
+    // A new first field of a container, such as `command`, moves the line of an unchanged image.
+    if before == after {
+        return None;
+    }
     // An image digest is not readable, so use the plan's summary.
     if before.contains('@') || after.contains('@') {
         return None;

@@ -116,7 +116,9 @@ impl Wrong {
             None => {
                 let typed = named(words.iter().map(|word| word.text.as_str()));
                 let command = typed.or_else(|| named(self.near.as_deref()));
-                command.as_ref().and_then(example).map(|example| format!("Example: {example}"))
+                // People would copy the made-up id of the example.
+                let example = command.as_ref().and_then(example);
+                example.map(|example| format!("Example: {}", example.replace("1f3c9a2b", "<ID>")))
             }
         };
         // Ask "did you mean" only once, with the whole command.
@@ -317,8 +319,16 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
             let wants_why = matches!(argument.as_slice(), [missing] if missing.starts_with("--why"));
             match command {
                 _ if wants_why => wrong.lacks(Lacks::Reason),
-                "approve" | "deny" | "cancel" => wrong.hint("`requests` lists the open requests.".into()),
-                "take" => wrong.hint("`incidents` lists the open incidents.".into()),
+                _ if !argument.iter().any(|missing| missing == "<ID>") => wrong,
+                "approve" | "deny" | "cancel" | "hand-back" | "retry" | "skip" | "undo" => wrong.hint(
+                    "Replace <ID> with the id of a request. `requests` lists the open requests.".into(),
+                ),
+                "request" | "pull-request" => wrong.hint(
+                    "Replace <ID> with the id of a request. `requests --all` lists the requests.".into(),
+                ),
+                "incident" | "why" | "take" | "silence" | "unblock" => wrong.hint(
+                    "Replace <ID> with the id of an incident. `incidents` lists the open incidents.".into(),
+                ),
                 _ => wrong,
             }
         }

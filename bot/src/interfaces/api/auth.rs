@@ -36,7 +36,7 @@ impl FromRequestParts<App> for Bearer {
             None => bearer::session(app, token, Timestamp::now()).await?.ok_or_else(unknown)?.actor,
         };
         admit(app, &actor, 1, "")?;
-        KnownSender::confirm(&parts.extensions);
+        KnownSender::confirm(&parts.extensions, actor.as_str());
         Ok(Bearer(actor))
     }
 }

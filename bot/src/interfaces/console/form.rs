@@ -6,6 +6,7 @@ use crate::{app::App, interfaces::server::KnownSender};
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::{HeaderMap, header};
+use ledger::Actor;
 use serde::{Deserialize, de::DeserializeOwned};
 use subtle::ConstantTimeEq;
 
@@ -17,17 +18,27 @@ pub struct VerifiedForm<T, By = Viewer>(pub By, pub T);
 pub trait SignedIn: FromRequestParts<App, Rejection = ErrorPage> + Send {
     /// The CSRF token that all forms of the session send.
     fn csrf(&self) -> &str;
+
+    fn actor(&self) -> &Actor;
 }
 
 impl SignedIn for Viewer {
     fn csrf(&self) -> &str {
         &self.csrf
     }
+
+    fn actor(&self) -> &Actor {
+        &self.actor
+    }
 }
 
 impl SignedIn for Holder {
     fn csrf(&self) -> &str {
         &self.csrf
+    }
+
+    fn actor(&self) -> &Actor {
+        &self.actor
     }
 }
 
@@ -47,7 +58,7 @@ impl<T: DeserializeOwned, By: SignedIn> FromRequest<App> for VerifiedForm<T, By>
         }
         let (mut parts, body) = request.into_parts();
         let by = By::from_request_parts(&mut parts, app).await?;
-        KnownSender::confirm(&parts.extensions);
+        KnownSender::confirm(&parts.extensions, by.actor().as_str());
         let body = Bytes::from_request(Request::from_parts(parts.clone(), body), app);
         let body = body.await.map_err(|error| ErrorPage::Bad(error.to_string()))?;
         let form =

@@ -34,6 +34,8 @@ pub struct Need {
     pub verb: String,
     pub what: String,
     pub cluster: String,
+    /// The reason that somebody gave for a denial.
+    pub why: Option<String>,
 }
 
 impl Menu {
@@ -67,7 +69,7 @@ impl Menu {
 impl Need {
     fn request(verb: &str, request: &Request) -> Need {
         let (what, cluster) = (draw::title(request), request.plan.target.cluster.clone());
-        Need { link: format!("/requests/{}", request.id), verb: verb.into(), what, cluster }
+        Need { link: format!("/requests/{}", request.id), verb: verb.into(), what, cluster, why: None }
     }
 
     /// Returns a menu entry when the person's own request has ended or needs a new approval. The
@@ -83,6 +85,7 @@ impl Need {
             verb: draw::upper(result),
             what: what.into(),
             cluster: card.cluster.map(|cluster| cluster.name).unwrap_or_default(),
+            why: card.text.filter(|_| result.starts_with("denied by ")),
         })
     }
 
@@ -97,6 +100,7 @@ impl Need {
             verb: verb.into(),
             what: format!("{subject} ({})", names.join(", ")),
             cluster: incident.group.cluster().unwrap_or_default().to_string(),
+            why: None,
         }
     }
 }

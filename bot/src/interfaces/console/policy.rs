@@ -47,6 +47,12 @@ async fn draw(app: App, viewer: Viewer, asked: ExplainForm) -> Result<Markup, Er
     let explained = answer(&app, &viewer, &asked, may_read, now).await?;
     let policy = app.policy.current();
     let file = if may_read { file(&app, policy.version()).await } else { None };
+    // An identity such as `kubernetes:prod-eu:ann` contains the name of a cluster.
+    let (clusters, _) = app.clusters_for(&who, now);
+    let is_shown = |identity: &&str| match identity.strip_prefix("kubernetes:") {
+        Some(rest) => may_read || clusters.iter().any(|name| rest.split(':').next() == Some(name.as_str())),
+        None => true,
+    };
     Ok(page(
         "Policy",
         Here::Policy,
@@ -86,7 +92,7 @@ async fn draw(app: App, viewer: Viewer, asked: ExplainForm) -> Result<Markup, Er
                         tr {
                             td { (visible::line(&person.0)) @if policy.is_machine(&person) { " (machine)" } }
                             td { (visible::line(&groups.join(", "))) }
-                            td { (visible::line(&identities.iter().map(Actor::as_str).collect::<Vec<_>>().join(", "))) }
+                            td { (visible::line(&identities.iter().map(Actor::as_str).filter(is_shown).collect::<Vec<_>>().join(", "))) }
                         }
                     } }
                 } }

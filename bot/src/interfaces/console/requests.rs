@@ -8,12 +8,16 @@ use super::rooms::{card_with_room, request_card};
 use super::viewer::Viewer;
 use super::{address, zone};
 use crate::app::App;
-use crate::cards::{Card, visible};
+use crate::cards::{Button, Card, visible};
+use crate::timeline::TimelineSubject;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Redirect, Response};
+use heal::{incident::Incident, react::incident_of};
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
-use ledger::{EntryFilter, LedgerError, Person, RequestFilter, RequestId, RequestState};
+use ledger::{
+    EntryFilter, IncidentFilter, LedgerError, Person, Request, RequestFilter, RequestId, RequestState,
+};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -216,10 +220,33 @@ pub(super) async fn live(
     let entries = app.ledger.entries(&filter).await?;
     let given_up = app.ledger.given_up(id).await?;
     let card = request_card(app, viewer, &view, now);
-    let (card, room) = card_with_room(app, viewer, card, view.request.ask.place.as_ref());
+    let (mut card, room) = card_with_room(app, viewer, card, view.request.ask.place.as_ref());
+    if let Some(incident) = open_incident(app, viewer, &view.request, now).await? {
+        let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
+        card.fields.insert(0, ("Open incident".into(), names.join(", ")));
+        let link = Some(format!("/incidents/{}", incident.id));
+        card.buttons.push(Button { link, ..Button::new("open", "Show incident", "plain") });
+    }
     let clicks = Clicks { csrf: viewer.csrf.clone(), room, from: "request" };
     let telemetry = &app.config.telemetry;
     Ok(Some(drawn::request(&view, &card, &entries, &given_up, &clicks, told, telemetry)))
+}
+
+/// Returns the open incident of a request's target, if the viewer may read it. Omits an incident
+/// that began after the request ended, and one whose rule made the request: the page names that.
+async fn open_incident(
+    app: &App,
+    viewer: &Viewer,
+    request: &Request,
+    now: Timestamp,
+) -> Result<Option<Incident>, LedgerError> {
+    let subject = TimelineSubject::of(&request.plan.target);
+    if subject.object.is_none() || incident_of(request).is_some() {
+        return Ok(None);
+    }
+    let filter = IncidentFilter { open: true, ..subject.incident_filter(1) };
+    let found = app.incidents_for(&viewer.who(), filter, now).await?.pop().map(|(incident, _)| incident);
+    Ok(found.filter(|incident| !request.state.is_final() || incident.times.began <= request.updated_at))
 }
 
 #[cfg(test)]

@@ -135,7 +135,10 @@ async fn gateway(api: &Api, found: &mut Vec<CheckLine>) {
                 "find out why Petrel reconnects so often; Discord allows 1,000 sessions a day",
             ));
         }
-        Ok(_) => found.push(CheckLine::good("discord", "the gateway answers".into())),
+        Ok(_) => found.push(CheckLine::good(
+            "discord",
+            "Discord allows new gateway sessions (the WebSocket is not tested)".into(),
+        )),
         Err(error) => found.push(CheckLine::bad("discord", error.to_string(), "check the network")),
     }
 }

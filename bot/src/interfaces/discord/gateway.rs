@@ -71,13 +71,18 @@ pub async fn listen(
         if matches!(ended, Disconnect::Stopped) {
             return None;
         }
+        let has_failed = !session.is_ready()
+            && matches!(
+                ended,
+                Disconnect::Unreachable(_) | Disconnect::Lost(_) | Disconnect::NoSessionsLeft(_)
+            );
         let next = session.after(&ended, begun.elapsed(), rand::random::<f64>());
-        tracing::info!(
-            ?ended,
-            ?next,
-            resumes = session.to_store().is_some(),
-            "the connection to Discord's gateway ended"
-        );
+        if has_failed {
+            tracing::warn!(?ended, ?next, "cannot connect to Discord's gateway");
+        } else {
+            let resumes = session.to_store().is_some();
+            tracing::info!(?ended, ?next, resumes, "the connection to Discord's gateway ended");
+        }
         match next {
             Reconnect::Stop(advice) => return Some(advice),
             Reconnect::Again(wait) => {
@@ -191,7 +196,11 @@ async fn run(
     heartbeat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut acknowledged = true;
     let mut ready_within = pin!(tokio::time::sleep(READY_WITHIN));
+    let mut counted = None;
     loop {
+        if session.is_ready() && counted.is_none() {
+            counted = Some(discord.app.metrics.chat_connection("discord"));
+        }
         tokio::select! {
             () = &mut *stop => return Disconnect::Stopped,
             () = &mut ready_within, if !session.is_ready() => {

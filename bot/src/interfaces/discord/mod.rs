@@ -45,6 +45,7 @@ use tokio_util::task::TaskTracker;
 /// if `[discord]` is not configured.
 pub fn start(app: &App, tasks: &TaskTracker) {
     let Some(config) = &app.config.discord else { return };
+    app.metrics.expect_chat_connection("discord");
     let api = match Api::new(config, &app.config.address("")) {
         Ok(api) => api,
         Err(error) => {

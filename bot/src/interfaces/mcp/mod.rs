@@ -42,7 +42,7 @@ pub fn router() -> Router<App> {
 /// Handles a call without a session, so that any replica can answer it.
 async fn serve(State(app): State<App>, request: Request) -> Result<Response, Problem> {
     let agent = caller(&app, request.headers()).await?;
-    KnownSender::confirm(request.extensions());
+    KnownSender::confirm(request.extensions(), agent.actor.as_str());
     let mut config = StreamableHttpServerConfig::default()
         .with_legacy_session_mode(false)
         .with_json_response(true)

@@ -80,10 +80,15 @@ fn field(line: &str) -> String {
     let value = value.trim_matches(['"', '\'']);
     match value.parse::<Quantity>() {
         Ok(quantity) => format!("{name}: {}", quantity.millis()),
-        Err(_) => {
-            format!("{name}: {}", value.trim_start_matches("docker.io/").trim_start_matches("library/"))
-        }
+        Err(_) => format!("{name}: {}", short_image(value)),
     }
+}
+
+/// Removes the default registry, namespace and tag from the name of an image.
+fn short_image(image: &str) -> &str {
+    let hosts = ["docker.io/", "index.docker.io/", "registry-1.docker.io/"];
+    let image = hosts.into_iter().find_map(|host| image.strip_prefix(host)).unwrap_or(image);
+    image.trim_start_matches("library/").trim_end_matches(":latest")
 }
 
 /// Removes the id and the time of the request from a text, because some plans write them into
@@ -142,6 +147,11 @@ mod tests {
         assert_eq!(field("cpu: '2'"), field("cpu: 2000m"));
         assert_eq!(field("memory: 1Gi"), field("memory: 1024Mi"));
         assert_eq!(field("image: nginx:1"), field("image: docker.io/library/nginx:1"));
+        for image in ["redis:latest", "index.docker.io/library/redis", "docker.io/redis:latest"] {
+            assert_eq!(field(&format!("  - image: {image}")), field("image: redis"));
+        }
+        assert_ne!(field("image: redis:7"), field("image: redis"));
+        assert_ne!(field("image: quay.io/redis"), field("image: redis"));
         assert_ne!(field("cpu: 2"), field("cpu: 2m"));
     }
 

@@ -71,7 +71,7 @@ impl WebhookServer {
         if !is_known {
             return Err(StatusCode::NOT_FOUND);
         }
-        server::KnownSender::confirm(call.extensions());
+        server::KnownSender::confirm(call.extensions(), &format!("cluster {cluster}"));
         let body = Bytes::from_request(call, self).await.map_err(|error| error.status())?;
         actions::json::read(&body).map_err(|_| StatusCode::BAD_REQUEST)
     }

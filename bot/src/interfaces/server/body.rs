@@ -3,10 +3,11 @@
 use axum::body::{Bytes, HttpBody};
 use axum::http::Extensions;
 use hyper::body::{Frame, Incoming, SizeHint};
+use std::collections::HashMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -17,32 +18,89 @@ use tokio_util::sync::PollSemaphore;
 /// Petrel can verify a signature only after reading the body, so without this limit attackers could
 /// exhaust the memory.
 pub const PLACES: usize = 8;
-/// Maximum size in bytes of a small body, which this limit does not affect.
-const SMALL: u64 = 64 * 1024;
+/// Maximum number of large bodies of one known sender, so that no token can exhaust the memory.
+pub const OWN_PLACES: usize = 4;
+/// Maximum number of medium bodies that a server receives from unknown senders at the same time.
+pub const MEDIUM_PLACES: usize = 256;
+/// Maximum size in bytes of a small body, which never waits. A click in Slack includes the whole
+/// message, so it needs several KiB.
+const SMALL: u64 = 16 * 1024;
+/// Maximum size in bytes of a medium body, which waits only if its sender is unknown.
+const MEDIUM: u64 = 64 * 1024;
+/// Each part of a body counts as at least this many bytes, because a tiny part also needs memory.
+const MIN_PART: usize = 64;
 
-/// An extension of each request. Handlers that authenticate the sender before they read the body
-/// call [`KnownSender::confirm`]. Their bodies then never wait for other large bodies.
-#[derive(Clone, Debug, Default)]
-pub struct KnownSender(Arc<AtomicBool>);
+/// The places for bodies in one server. A request keeps its place until it has a response.
+pub struct Places {
+    medium: Arc<Semaphore>,
+    strangers: Arc<Semaphore>,
+    known: Mutex<HashMap<String, Weak<Semaphore>>>,
+}
 
-impl KnownSender {
-    /// Confirms the sender of the request with these extensions.
-    pub fn confirm(extensions: &Extensions) {
-        if let Some(sender) = extensions.get::<KnownSender>() {
-            sender.0.store(true, Ordering::Relaxed);
+impl Default for Places {
+    fn default() -> Places {
+        Places {
+            medium: Arc::new(Semaphore::new(MEDIUM_PLACES)),
+            strangers: Arc::new(Semaphore::new(PLACES)),
+            known: Mutex::default(),
         }
     }
 }
 
+impl Places {
+    /// Returns the places of a known sender, or those that all unknown senders share.
+    fn of(&self, sender: Option<&String>) -> Arc<Semaphore> {
+        let Some(sender) = sender else { return self.strangers.clone() };
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(places) = known.get(sender).and_then(Weak::upgrade) {
+            return places;
+        }
+        known.retain(|_, places| places.strong_count() > 0);
+        let places = Arc::new(Semaphore::new(OWN_PLACES));
+        known.insert(sender.clone(), Arc::downgrade(&places));
+        places
+    }
+}
+
+/// An extension of each request. Handlers that authenticate the sender before they read the body
+/// call [`KnownSender::confirm`]. Their bodies then wait only for large bodies of the same sender.
+#[derive(Clone, Debug, Default)]
+pub struct KnownSender(Arc<SenderState>);
+
+#[derive(Debug, Default)]
+struct SenderState {
+    name: OnceLock<String>,
+    medium_place: OnceLock<OwnedSemaphorePermit>,
+    large_place: OnceLock<OwnedSemaphorePermit>,
+    has_waited: AtomicBool,
+}
+
+impl KnownSender {
+    /// Confirms the sender of the request with these extensions. `name` identifies the sender among
+    /// those of all interfaces.
+    pub fn confirm(extensions: &Extensions, name: &str) {
+        if let Some(sender) = extensions.get::<KnownSender>() {
+            let _ = sender.0.name.set(name.into());
+        }
+    }
+
+    /// Whether the body of the request with these extensions had to wait for a place.
+    pub fn has_waited(extensions: &Extensions) -> bool {
+        extensions.get::<KnownSender>().is_some_and(|sender| sender.0.has_waited.load(Ordering::Relaxed))
+    }
+}
+
 /// A request body that fails if it does not arrive in time. The time includes the wait for other
-/// large bodies.
+/// bodies.
 pub struct LimitedBody {
     body: Incoming,
     over: Pin<Box<Sleep>>,
     within: Duration,
-    /// The semaphore for large bodies. `None` if the body is small.
-    places: Option<PollSemaphore>,
-    place: Option<OwnedSemaphorePermit>,
+    /// The number of bytes that have arrived, with at least [`MIN_PART`] for each part.
+    received: u64,
+    places: Arc<Places>,
+    /// The wait for a place. `None` while the body does not wait.
+    queue: Option<PollSemaphore>,
     sender: KnownSender,
 }
 
@@ -55,30 +113,34 @@ pub enum BodyError {
 }
 
 impl LimitedBody {
-    pub fn new(
-        body: Incoming,
-        within: Duration,
-        places: &Arc<Semaphore>,
-        sender: &KnownSender,
-    ) -> LimitedBody {
-        let is_small = body.size_hint().upper().is_some_and(|bytes| bytes <= SMALL);
-        let places = (!is_small).then(|| PollSemaphore::new(places.clone()));
+    pub fn new(body: Incoming, within: Duration, places: &Arc<Places>, sender: &KnownSender) -> LimitedBody {
         let over = Box::pin(tokio::time::sleep(within));
-        LimitedBody { body, over, within, places, place: None, sender: sender.clone() }
+        let (places, sender) = (places.clone(), sender.clone());
+        LimitedBody { body, over, within, received: 0, places, queue: None, sender }
     }
 
-    /// Whether the server may read the body now.
+    /// Whether the server may read the body now. A body of unknown length counts as medium until it
+    /// has grown large.
     fn has_place(&mut self, context: &mut Context<'_>) -> bool {
-        let Some(places) = &mut self.places else { return true };
-        if self.sender.0.load(Ordering::Relaxed) {
+        let sender = &self.sender.0;
+        let rest = self.body.size_hint();
+        let size = self.received.saturating_add(rest.lower());
+        let (is_small, is_large) = (size <= SMALL && rest.exact().is_some(), size > MEDIUM);
+        let own = if is_large { &sender.large_place } else { &sender.medium_place };
+        if is_small || (!is_large && sender.name.get().is_some()) || own.get().is_some() {
             return true;
         }
-        if self.place.is_none()
-            && let Poll::Ready(place) = places.poll_acquire(context)
-        {
-            self.place = place;
-        }
-        self.place.is_some()
+        let queue = self.queue.get_or_insert_with(|| {
+            let places =
+                if is_large { self.places.of(sender.name.get()) } else { self.places.medium.clone() };
+            PollSemaphore::new(places)
+        });
+        let Poll::Ready(Some(place)) = queue.poll_acquire(context) else {
+            sender.has_waited.store(true, Ordering::Relaxed);
+            return false;
+        };
+        self.queue = None;
+        own.set(place).is_ok()
     }
 }
 
@@ -93,7 +155,12 @@ impl HttpBody for LimitedBody {
         if self.has_place(context)
             && let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context)
         {
-            return Poll::Ready(frame.map(|frame| Ok(frame?)));
+            if let Some(Ok(frame)) = &frame {
+                self.received += frame.data_ref().map_or(0, |data| data.len().max(MIN_PART) as u64);
+            }
+            // Without a copy, each part would keep a whole read buffer in memory.
+            let copy = |data: Bytes| Bytes::copy_from_slice(&data);
+            return Poll::Ready(frame.map(|frame| Ok(frame?.map_data(copy))));
         }
         let within = self.within;
         self.over.as_mut().poll(context).map(|()| Some(Err(BodyError::TooSlow(within))))

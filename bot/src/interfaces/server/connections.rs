@@ -27,7 +27,7 @@ pub struct ConnectionLimits {
 
 impl Default for ConnectionLimits {
     fn default() -> ConnectionLimits {
-        ConnectionLimits { total: 4096, per_network: 256 }
+        ConnectionLimits { total: 2048, per_network: 256 }
     }
 }
 

@@ -13,7 +13,7 @@ use crate::config::TrustedProxies;
 use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::ConnectInfo;
-use body::{LimitedBody, PLACES};
+use body::{LimitedBody, Places};
 use connections::{ConnectionPermit, Connections};
 use http_body_util::BodyExt;
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
@@ -25,7 +25,6 @@ use std::{
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
@@ -60,8 +59,9 @@ impl Default for Timeouts {
     }
 }
 
-/// Maximum size of a request's headers in bytes.
-const HEADERS: usize = 64 * 1024;
+/// Maximum size of a request's headers in bytes, and of each read from a connection. A stalled
+/// connection can hold about three buffers of this size.
+const HEADERS: usize = 16 * 1024;
 /// Delay after the system has refused a connection, usually because too many files are open.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(250);
 
@@ -95,7 +95,7 @@ pub async fn serve_over<G, F, S, I>(
 {
     let ServerLimits { timeouts, limits, proxies } = rules;
     let (connections, graceful) = (Connections::new(limits), GracefulShutdown::new());
-    let places = Arc::new(Semaphore::new(PLACES));
+    let places = Arc::new(Places::default());
     while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
         let (stream, peer) = match accepted {
             Ok(accepted) => accepted,
@@ -137,7 +137,7 @@ async fn talk<S, I>(
     info: I,
     router: Router,
     timeouts: Timeouts,
-    places: &Arc<Semaphore>,
+    places: &Arc<Places>,
     connection: &Arc<ConnectionPermit>,
     watcher: Watcher,
 ) where
@@ -151,11 +151,13 @@ async fn talk<S, I>(
             true => Body::empty(),
             false => Body::new(LimitedBody::new(body, timeouts.body, places, &sender)),
         });
-        request.extensions_mut().insert(sender);
+        request.extensions_mut().insert(sender.clone());
         request.extensions_mut().insert(ConnectInfo(info.clone()));
         let (router, connection) = (router.clone(), connection.clone());
         async move {
             let response = router.oneshot(request).await?;
+            // The handler no longer needs the body, so free its place.
+            drop(sender);
             let answering = connection.answering();
             Ok::<_, Infallible>(response.map(|body| {
                 body.map_frame(move |frame| {

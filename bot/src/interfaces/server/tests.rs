@@ -1,6 +1,7 @@
 //! Tests the server with real sockets. Each client uses another address in 127.0.0.0/8, which are
 //! all loopback addresses on Linux.
 
+use super::body::{MEDIUM_PLACES, OWN_PLACES, PLACES};
 use super::*;
 use axum::routing::{get, post};
 use std::net::Ipv4Addr;
@@ -17,6 +18,8 @@ struct Served {
     ended: tokio::task::JoinHandle<()>,
     /// Receives a message when a live page ends.
     left: mpsc::UnboundedReceiver<()>,
+    /// Receives a message when the handler of `/busy` has read its body.
+    busy: mpsc::UnboundedReceiver<()>,
 }
 
 async fn start(timeouts: Timeouts, limits: ConnectionLimits) -> Served {
@@ -30,19 +33,30 @@ async fn start(timeouts: Timeouts, limits: ConnectionLimits) -> Served {
         async { Body::from_stream(parts) }
     };
     let known = async |request: Request<Body>| {
-        KnownSender::confirm(request.extensions());
+        KnownSender::confirm(request.extensions(), request.uri().query().unwrap_or_default());
         axum::body::to_bytes(request.into_body(), usize::MAX).await.unwrap()
+    };
+    let (reads, busy) = mpsc::unbounded_channel();
+    let never_answers = move |request: Request<Body>| {
+        let reads = reads.clone();
+        async move {
+            KnownSender::confirm(request.extensions(), "ann");
+            axum::body::to_bytes(request.into_body(), usize::MAX).await.unwrap();
+            let _ = reads.send(());
+            std::future::pending::<String>().await
+        }
     };
     let router = Router::new()
         .route("/healthz", get(async || "ok"))
         .route("/known", post(known))
+        .route("/busy", post(never_answers))
         .route("/say", post(async |body: String| body))
         .route("/live", get(live));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, stop) = (listener.local_addr().unwrap(), CancellationToken::new());
     let rules = ServerLimits { timeouts, limits, ..ServerLimits::default() };
     let ended = tokio::spawn(serve(listener, rules, router, stop.clone()));
-    Served { address, stop, ended, left }
+    Served { address, stop, ended, left, busy }
 }
 
 struct Leaving(mpsc::UnboundedSender<()>);
@@ -137,6 +151,65 @@ async fn few_large_bodies_are_received_at_the_same_time() {
     assert!(read(served.connect(3, &known).await).await.ends_with("xxx"), "known senders do not wait");
     drop(begun);
     assert!(answer.await.ends_with("xxx"));
+}
+
+#[tokio::test]
+async fn stalled_strangers_hold_little_memory_and_delay_no_small_body() {
+    let served = start(Timeouts::default(), ConnectionLimits::default()).await;
+    let head = |path: &str, size: usize| {
+        format!("POST {path} HTTP/1.1\r\nhost: petrel\r\nconnection: close\r\ncontent-length: {size}\r\n\r\n")
+    };
+    let whole = |path: &str, size: usize| format!("{}{}", head(path, size), "x".repeat(size));
+    let mut stalled = Vec::new();
+    for n in 0..MEDIUM_PLACES {
+        stalled.push(served.connect(2 + (n % 2) as u8, &head("/say", 20_000)).await);
+    }
+    // The answer shows that the server has read the headers above.
+    assert!(served.is_healthy().await);
+    let mut answer = std::pin::pin!(read(served.connect(4, &whole("/say", 20_000)).await));
+    assert!(tokio::time::timeout(Duration::from_millis(200), &mut answer).await.is_err());
+    for other in [whole("/say", 16_000), whole("/known", 20_000)] {
+        assert!(read(served.connect(4, &other).await).await.ends_with("xxx"));
+    }
+    drop(stalled);
+    assert!(answer.await.ends_with("xxx"));
+    for (size, fits) in [(15_000, true), (40_000, false)] {
+        let request = HEALTH.replace("host:", &format!("cookie: {}\r\nhost:", "x".repeat(size)));
+        assert_eq!(read(served.connect(4, &request).await).await.ends_with("ok"), fits, "{size}");
+    }
+}
+
+#[tokio::test]
+async fn a_known_sender_has_few_large_bodies_in_memory() {
+    let mut served = start(Timeouts::default(), ConnectionLimits::default()).await;
+    let head = |path: &str| format!("POST {path} HTTP/1.1\r\nhost: petrel\r\nconnection: close\r\n");
+    let sized =
+        |path: &str, size: usize| format!("{}content-length: {size}\r\n\r\n{}", head(path), "x".repeat(size));
+    let chunked = |path: &str, size: usize| {
+        format!(
+            "{}transfer-encoding: chunked\r\n\r\n{size:x}\r\n{}\r\n0\r\n\r\n",
+            head(path),
+            "x".repeat(size)
+        )
+    };
+    let mut handled = Vec::new();
+    for _ in 0..OWN_PLACES {
+        handled.push(served.connect(2, &sized("/busy", 70_000)).await);
+        served.busy.recv().await.unwrap();
+    }
+    let mut answers = Vec::new();
+    for large in [sized("/known?ann", 70_000), chunked("/known?ann", 70_000)] {
+        let mut answer = Box::pin(read(served.connect(3, &large).await));
+        assert!(tokio::time::timeout(Duration::from_millis(200), &mut answer).await.is_err());
+        answers.push(answer);
+    }
+    for other in [sized("/known?ann", 5), chunked("/known?ann", 5), sized("/known?bob", 70_000)] {
+        assert!(read(served.connect(3, &other).await).await.ends_with("xxx"));
+    }
+    drop(handled);
+    for answer in answers {
+        assert!(answer.await.ends_with("xxx"));
+    }
 }
 
 #[tokio::test]

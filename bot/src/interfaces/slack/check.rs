@@ -32,7 +32,9 @@ const WITHIN: Duration = Duration::from_secs(10);
 pub async fn check(config: &crate::config::Config) -> Vec<CheckLine> {
     let Some(slack) = &config.slack else { return Vec::new() };
     let mut report = Vec::new();
-    let client = match Client::builder().timeout(WITHIN).redirect(reqwest::redirect::Policy::none()).build() {
+    // Use no proxy, like the client of `petrel serve`.
+    let client = Client::builder().no_proxy().timeout(WITHIN).redirect(reqwest::redirect::Policy::none());
+    let client = match client.build() {
         Ok(client) => client,
         Err(error) => {
             return vec![CheckLine::bad("slack", error.to_string(), "check this machine's certificates")];
@@ -87,7 +89,7 @@ async fn bot_token(
             None
         }
         Err(why) => {
-            let fix = format!("can this machine reach {}?", slack.api_url);
+            let fix = format!("can this machine reach {} without a proxy?", slack.api_url);
             report.push(CheckLine::bad("slack", format!("Slack does not answer: {why}"), &fix));
             None
         }
@@ -130,7 +132,9 @@ fn missing_scopes(scopes: &BTreeSet<String>, report: &mut Vec<CheckLine>) {
 
 async fn app_token(client: &Client, slack: &SlackConfig, token: &SecretString, report: &mut Vec<CheckLine>) {
     report.push(match call(client, slack, "apps.connections.open", token, &[]).await {
-        Ok((body, _)) if body["ok"] == true => CheckLine::good("slack", "Socket Mode works".into()),
+        Ok((body, _)) if body["ok"] == true => {
+            CheckLine::good("slack", "Slack accepts the app-level token (the WebSocket is not tested)".into())
+        }
         Ok((body, _)) => {
             let fix = match code(&body) {
                 "missing_scope" => {

@@ -36,6 +36,9 @@ use tokio_util::task::TaskTracker;
 /// configuration has no section `[slack]`.
 pub fn start(app: &App, tasks: &TaskTracker) {
     let Some(config) = &app.config.slack else { return };
+    if matches!(config.events, SlackEvents::Socket(_)) {
+        app.metrics.expect_chat_connection("slack");
+    }
     let Some(api) = client(&config.api_url, &config.bot_token) else { return };
     tasks.spawn(test_token(api.clone()));
     let addresses = app.config.clone();

@@ -48,7 +48,7 @@ pub enum Acknowledgement {
 }
 
 pub struct Receiver {
-    app: App,
+    pub(super) app: App,
     api: Arc<Api>,
 }
 

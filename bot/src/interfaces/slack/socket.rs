@@ -170,6 +170,7 @@ async fn read(
     leaving: oneshot::Sender<()>,
     stop: CancellationToken,
 ) {
+    let connection = receiver.app.metrics.chat_connection("slack");
     let (mut write, mut read) = socket.split();
     let (done, mut acknowledgements) = mpsc::channel::<Option<String>>(PARALLEL);
     let mut in_progress = 0;
@@ -236,6 +237,7 @@ async fn read(
             }
         }
     };
+    drop(connection);
     tracing::info!(slack.socket = number, why, "a connection to Slack ended");
     let _ = write.close().await;
 }

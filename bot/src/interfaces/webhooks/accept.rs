@@ -10,7 +10,7 @@ use actions::secret::hide;
 use axum::{
     body::{Body, Bytes, to_bytes},
     extract::Request,
-    http::{HeaderMap, HeaderValue, StatusCode, header::RETRY_AFTER},
+    http::{Extensions, HeaderMap, HeaderValue, StatusCode, header::RETRY_AFTER},
     response::{IntoResponse, Response},
 };
 use heal::intake::ReadError;
@@ -69,15 +69,21 @@ pub(super) async fn accept(
     let (parts, body) = request.into_parts();
     let headers = parts.headers;
     // Check a token before reading the body. Checking a signature needs the body.
-    if let Proof::Token(token) = &intake.proof {
-        if !bearer::has(&headers, token) {
+    if let Proof::Token(tokens) = &intake.proof {
+        if !tokens.iter().any(|token| bearer::has(&headers, token)) {
             return Err(WebhookRefusal::unauthorized());
         }
-        KnownSender::confirm(&parts.extensions);
+        KnownSender::confirm(&parts.extensions, &format!("intake {}", intake.name));
     }
-    let body = read(body, intake.max_bytes).await?;
-    if let Proof::Hmac(key) = &intake.proof
-        && !is_valid(&headers, &body, key)
+    let body = read(body, intake.max_bytes, &parts.extensions).await.map_err(|mut refusal| {
+        // The sender can be a stranger, who must not raise the alert `PetrelIntakeRefuses`.
+        if matches!(intake.proof, Proof::Hmac(_)) {
+            refusal.reason = "unverified";
+        }
+        refusal
+    })?;
+    if let Proof::Hmac(keys) = &intake.proof
+        && !keys.iter().any(|key| is_valid(&headers, &body, key))
     {
         return Err(WebhookRefusal::unauthorized());
     }
@@ -106,10 +112,20 @@ pub(super) fn again(error: LedgerError) -> Box<WebhookRefusal> {
     Box::new(WebhookRefusal { reason: "database", problem })
 }
 
-async fn read(body: Body, longest: usize) -> Result<Bytes, Box<WebhookRefusal>> {
+async fn read(body: Body, longest: usize, extensions: &Extensions) -> Result<Bytes, Box<WebhookRefusal>> {
     match tokio::time::timeout(BODY_WITHIN, to_bytes(body, longest)).await {
         Ok(Ok(bytes)) => Ok(bytes),
         Ok(Err(_)) => Err(WebhookRefusal::too_large(longest)),
+        // Alertmanager repeats a message after 503, but not after 408.
+        Err(_) if KnownSender::has_waited(extensions) => {
+            let detail = "Petrel is busy with other large messages. Send it again later.";
+            Err(WebhookRefusal::new(
+                "busy",
+                StatusCode::SERVICE_UNAVAILABLE,
+                "Too many large messages",
+                detail,
+            ))
+        }
         Err(_) => {
             let detail = "The body did not arrive in time.";
             Err(WebhookRefusal::new("slow", StatusCode::REQUEST_TIMEOUT, "Too slow", detail))

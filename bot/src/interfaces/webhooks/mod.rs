@@ -67,7 +67,8 @@ async fn rules(
     headers: HeaderMap,
 ) -> Response {
     let is_asked = |intake: &Intake| {
-        let has_token = matches!(&intake.proof, Proof::Token(token) if bearer::has(&headers, token));
+        let Proof::Token(tokens) = &intake.proof else { return false };
+        let has_token = tokens.iter().any(|token| bearer::has(&headers, token));
         intake.kind == IntakeKind::Patrol && intake.kind.as_str() == kind && intake.name == name && has_token
     };
     if !app.config.intakes.iter().any(is_asked) {
@@ -95,6 +96,14 @@ async fn store(app: &App, intake: &Intake, request: Request) -> Result<Value, Bo
             let detail =
                 format!("Set `endpoint` to /hook/otlp/{}; exporters add /v1/logs to it.", intake.name);
             return Err(WebhookRefusal::new("malformed", StatusCode::NOT_FOUND, "No such address", &detail));
+        }
+        // In binary mode, the attributes are headers. Anybody who has seen one signed message could
+        // send its body again with other attributes.
+        IntakeKind::CloudEvents if matches!(intake.proof, Proof::Hmac(_)) && !is_structured(&headers) => {
+            let detail = "The signature does not cover `ce-` headers. Send the whole event in the body, with \
+                          `Content-Type: application/cloudevents+json`, or give the intake a token.";
+            let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+            return Err(WebhookRefusal::new("malformed", status, "Structured mode required", detail));
         }
         kind => parse(kind, &headers, &body, context).map_err(unreadable)?,
     };
@@ -129,6 +138,14 @@ async fn store(app: &App, intake: &Intake, request: Request) -> Result<Value, Bo
     Ok(json!({ "new": new, "known": known, "refused": refused, "left_out_by_sender": left_out }))
 }
 
+/// Whether the body is a whole CloudEvent with its attributes.
+fn is_structured(headers: &HeaderMap) -> bool {
+    headers
+        .get("content-type")
+        .and_then(|value| value.to_str().ok())
+        .is_some_and(|kind| kind.to_ascii_lowercase().starts_with("application/cloudevents+json"))
+}
+
 fn parse(
     kind: IntakeKind,
     headers: &HeaderMap,
@@ -137,14 +154,8 @@ fn parse(
 ) -> Result<Batch, ReadError> {
     match kind {
         IntakeKind::Alertmanager | IntakeKind::Grafana => alertmanager::read(body, context),
+        _ if is_structured(headers) => cloud_event::structured(body, context),
         _ => {
-            let is_structured = headers
-                .get("content-type")
-                .and_then(|value| value.to_str().ok())
-                .is_some_and(|kind| kind.to_ascii_lowercase().starts_with("application/cloudevents+json"));
-            if is_structured {
-                return cloud_event::structured(body, context);
-            }
             let texts =
                 headers.iter().filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)));
             cloud_event::binary(texts, body, context)

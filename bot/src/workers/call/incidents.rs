@@ -5,7 +5,7 @@ use super::pager::{Pager, PagerMessage};
 use crate::{access::needs::is_silenced, app::App, cards::draw, workers::notice::tell_rooms};
 use heal::incident::{End, Handling, Incident, Silence, Storm, Task};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{DueCall, LedgerError, RequestState, RequestView, Run};
+use ledger::{DueCall, IncidentId, LedgerError, RequestState, RequestView, Run};
 use serde_json::json;
 
 /// Delay before retrying after an error, and before checking a silenced incident again.
@@ -43,12 +43,13 @@ async fn look(
     now: Timestamp,
 ) -> Result<Option<SignedDuration>, LedgerError> {
     let Some((incident, handling)) = app.ledger.incident(due.incident).await? else { return Ok(None) };
+    let due = &without_forged_keys(due, incident.group.cluster().unwrap_or_default());
     if incident.end.is_some() {
         let gives_up = due.page.is_none()
             && incident.ended_at().is_some_and(|ended| now.duration_since(ended) > UNCERTAIN);
         let is_resolved = match (pager, due.page.as_ref().or(due.sent.as_ref())) {
             (Some(pager), Some(key)) if !app.ledger.is_paged_for_others(due, key).await? => {
-                succeeded(due, pager.resolve(key).await) || gives_up
+                succeeded(app, due, pager.resolve(key).await) || gives_up
             }
             _ => true,
         };
@@ -64,6 +65,25 @@ async fn look(
         return Ok(Some(RETRY));
     }
     Ok(Some(if page(app, pager, due, &incident, &why, now).await? { IDLE } else { RETRY }))
+}
+
+/// Removes the keys that Petrel cannot have made. They are not signed, so an attacker could
+/// otherwise make Petrel trigger or resolve any page of the paging service (G10).
+fn without_forged_keys(due: &DueCall, cluster: &str) -> DueCall {
+    let mut due = due.clone();
+    for key in [&mut due.page, &mut due.sent] {
+        if key.take_if(|key| !is_own_key(key, due.incident, cluster)).is_some() {
+            tracing::warn!(incident.id = %due.incident, "ignored the forged key of a page");
+        }
+    }
+    due
+}
+
+/// Whether [`page`] can have made this key for the incident.
+fn is_own_key(key: &str, incident: IncidentId, cluster: &str) -> bool {
+    let storm = format!("petrel-storm-{cluster}-");
+    key == format!("petrel-incident-{incident}")
+        || key.strip_prefix(storm.as_str()).is_some_and(|since| since.parse::<u64>().is_ok())
 }
 
 /// Returns the reason for paging people about an open incident, and the delay before the page.
@@ -129,7 +149,9 @@ async fn page(
         link: app.config.address(&format!("/incidents/{}", due.incident)),
     };
     app.ledger.begin_page(due.incident, &key).await?;
-    if !succeeded(due, pager.page(&page).await) {
+    if !succeeded(app, due, pager.page(&page).await) {
+        let line = draw::json(&draw::not_paged(incident, &app.labels(cluster)));
+        tell_rooms(app, incident.id.0, &format!("{}:not-paged", incident.id), &line).await?;
         return Ok(false);
     }
     let entry = json!({ "incident": due.incident, "because": why, "key": key });
@@ -138,9 +160,10 @@ async fn page(
     Ok(true)
 }
 
-/// Logs an error of the paging service. Returns whether there was none.
-fn succeeded(due: &DueCall, sent: Result<(), String>) -> bool {
+/// Logs and counts an error of the paging service. Returns whether there was none.
+fn succeeded(app: &App, due: &DueCall, sent: Result<(), String>) -> bool {
     if let Err(why) = &sent {
+        app.metrics.pager_failures.inc();
         tracing::error!(incident.id = %due.incident, why, "the paging service does not accept an event; trying again");
     }
     sent.is_ok()
@@ -156,4 +179,20 @@ async fn tell_result(app: &App, incident: &Incident) -> Result<(), LedgerError> 
         tell_rooms(app, incident.id.0, &incident.id.to_string(), &draw::json(&card)).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_incident_owns_only_its_key_and_those_of_storms_in_its_cluster() {
+        let id = IncidentId::new();
+        assert!(is_own_key(&format!("petrel-incident-{id}"), id, "prod"));
+        assert!(is_own_key("petrel-storm-prod-1700000000", id, "prod"));
+        let other = format!("petrel-incident-{}", IncidentId::new());
+        for key in [other.as_str(), "petrel-storm-prod-2-1700000000", "petrel-storm-prod-", "database-down"] {
+            assert!(!is_own_key(key, id, "prod"), "{key}");
+        }
+    }
 }

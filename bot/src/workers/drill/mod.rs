@@ -98,7 +98,7 @@ fn card(app: &App, drill: &Request, report: &DrillReport) -> Card {
         text: Some(format!("{}.", draw::upper(&report.sentence()))),
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
         link: Some(format!("/drills/{}", drill.id)),
-        guard: Guard::all([Access::describe(target).into(), access(drill).into()]),
+        guard: Guard::all([Guard::request(drill), access(drill).into()]),
         ..Card::titled(tone, format!("Drill {}: {} {}", report.fault, target.kind, target.name))
     }
 }

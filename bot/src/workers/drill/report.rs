@@ -1,6 +1,6 @@
 //! The report of a drill: whether and how fast Petrel detected, healed and verified the fault.
 
-use heal::incident::{End, Group, HealingResult, Incident};
+use heal::incident::{End, HealingResult, Incident};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Phase, RequestId, RequestState, RequestView, StepState};
 use serde::{Deserialize, Serialize};
@@ -116,17 +116,8 @@ pub fn report(view: &RequestView, incidents: &[Incident], now: Timestamp) -> Opt
     let began = began(view)?;
     let target = &view.request.plan.target;
     let ended = view.run.as_ref().and_then(|run| run.ended_at);
-    let is_namespace = target.kind == "Namespace";
-    let of_target = |incident: &&Incident| match &incident.group {
-        Group::Workload { namespace, .. } | Group::Name { namespace, .. } if is_namespace => {
-            namespace.as_ref() == Some(&target.name)
-        }
-        Group::Workload { namespace, workload, .. } => {
-            *namespace == target.namespace && workload.kind == target.kind && workload.name == target.name
-        }
-        Group::Node { node, .. } => target.kind == "Node" && *node == target.name,
-        Group::Name { .. } => false,
-    };
+    let of_target =
+        |incident: &&Incident| incident.group.drill_targets().iter().any(|one| one.key() == target.key());
     let incident = incidents.iter().find(of_target);
     let after = |at: Timestamp| (at.duration_since(began).as_secs_f64().max(0.0) * 10.0).round() / 10.0;
     let helped = incident.and_then(|incident| {
@@ -166,7 +157,7 @@ pub fn report(view: &RequestView, incidents: &[Incident], now: Timestamp) -> Opt
         incident: incident.map(|incident| incident.id.0),
         noticed_as: incident.map(|incident| incident.names.iter().cloned().collect()).unwrap_or_default(),
         rule: healing.map(|healing| healing.rule.clone()),
-        healing: healing.map(|healing| healing.request),
+        healing: healing.filter(|healing| !healing.has_no_request).map(|healing| healing.request),
         healed_before: None,
     })
 }

@@ -28,7 +28,8 @@ pub struct Alert {
     pub firing: bool,
     /// Start of the current episode, or of the last one.
     pub since: Timestamp,
-    /// End of the last episode.
+    /// End of the last episode, or its start if the sender does not know the end. Only used to
+    /// recognise late events.
     pub until: Option<Timestamp>,
     /// Number of received events, including repetitions.
     #[serde(rename = "told")]
@@ -111,7 +112,7 @@ impl Alert {
             State::Resolved if event.ended.is_some_and(|ended| ended < self.since) => (self, Change::Stale),
             State::Resolved => {
                 self.firing = false;
-                self.until = event.ended.or(Some(now));
+                self.until = event.ended.or(Some(self.since));
                 self.turn(now, Change::Over)
             }
         }

@@ -1,5 +1,6 @@
 //! Groups alerts into incidents.
 
+use crate::Target;
 use crate::event::{Event, Workload};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -72,6 +73,20 @@ impl Group {
             Group::Workload { namespace, .. } | Group::Name { namespace, .. } => namespace.as_deref(),
             Group::Node { .. } => None,
         }
+    }
+
+    /// Returns the objects on which a drill can cause an incident of this group.
+    pub fn drill_targets(&self) -> Vec<Target> {
+        let Some(cluster) = self.cluster() else { return Vec::new() };
+        let object = match self {
+            Group::Workload { namespace, workload, .. } => {
+                Some(Target::new(cluster, namespace.as_deref(), &workload.kind, &workload.name))
+            }
+            Group::Node { node, .. } => Some(Target::new(cluster, None, "Node", node)),
+            Group::Name { .. } => None,
+        };
+        let namespace = self.namespace().map(|name| Target::new(cluster, None, "Namespace", name));
+        object.into_iter().chain(namespace).collect()
     }
 }
 

@@ -1,8 +1,8 @@
 //! What Petrel does about an incident, and the evidence that it has collected.
 
 use super::course::Course;
-use crate::RequestId;
 use crate::event::{Event, Evidence};
+use crate::{RequestId, Target};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -17,6 +17,10 @@ pub struct Handling {
     pub note: Option<String>,
     /// Why no rule handles this incident any more. For example, an approver denied the request.
     pub rests: Option<String>,
+    /// The action and target of the last step, if it ended without a request. `note` and `rests`
+    /// can then describe this target, which some readers of the incident may not see (G13).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unplanned: Option<(String, Target)>,
     /// Reasons for which people were notified. Petrel notifies once per reason.
     pub called: BTreeSet<String>,
     /// The last request for the incident. The incident's card shows it.

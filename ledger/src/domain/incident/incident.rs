@@ -46,6 +46,9 @@ pub struct Healing {
     pub asked: Timestamp,
     /// `None` while the healing is running.
     pub result: Option<HealingResult>,
+    /// Whether the gate stored no request with the id `request`, for example for lack of a plan.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_no_request: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +94,16 @@ pub struct Times {
 }
 
 type IncidentResult = Result<Incident, IncidentRefusal>;
+
+impl Healing {
+    /// Returns the rule with its request, such as `rule "back", request 1a2b3c4d`.
+    pub fn words(&self) -> String {
+        match self.has_no_request {
+            true => format!("rule \"{}\"", self.rule),
+            false => format!("rule \"{}\", request {}", self.rule, self.request.short()),
+        }
+    }
+}
 
 impl Incident {
     /// Opens an incident for an alert whose group has none.
@@ -180,7 +193,13 @@ impl Incident {
 
     pub fn proposed(self, rule: &str, request: RequestId, now: Timestamp) -> IncidentResult {
         let mut incident = self.not_ended()?;
-        incident.healings.push(Healing { rule: rule.to_string(), request, asked: now, result: None });
+        incident.healings.push(Healing {
+            rule: rule.to_string(),
+            request,
+            asked: now,
+            result: None,
+            has_no_request: false,
+        });
         incident.times.proposed.get_or_insert(now);
         Ok(incident)
     }

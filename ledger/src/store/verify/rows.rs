@@ -52,10 +52,16 @@ impl Recorded {
         read(self.body.get()).unwrap_or_default()
     }
 
-    /// Returns the state of the request after the change.
-    fn state(&self) -> Option<String> {
+    /// Whether the request has this state after the change. `None` if the entry names no state.
+    fn leads_to(&self, state: RequestState) -> Option<bool> {
+        use RequestState::{Expired, Failed, Unknown};
         let is_change = ["request.", "vote.", "run."].iter().any(|family| self.kind.starts_with(family));
-        self.body().state.filter(|_| is_change)
+        match self.kind.as_str() {
+            "request.expired" => Some(state == Expired),
+            // `end_forged` chooses one of these states, and does not record which.
+            "request.forged" => Some(matches!(state, Expired | Failed | Unknown)),
+            _ => self.body().state.filter(|_| is_change).map(|recorded| recorded == state.as_str()),
+        }
     }
 
     /// Returns the decision of a person, in the same format as `vote` and `answer`.
@@ -118,7 +124,8 @@ impl Ledger {
                 (select coalesce(json_agg(s), '[]')::text from run u join step s on s.run = u.id where u.request = r.id) as "steps!",
                 (select coalesce(json_agg(json_build_object('kind', e.kind, 'actor', e.actor, 'body', e.body) order by e.id), '[]')::text
                     from entry e where e.request = r.id
-                        and (e.kind in ('vote.approved', 'vote.denied', 'run.answered') or position('"state"' in e.body::text) > 0)) as "entries!"
+                        and (e.kind in ('vote.approved', 'vote.denied', 'run.answered', 'request.expired', 'request.forged')
+                            or position('"state"' in e.body::text) > 0)) as "entries!"
                from request r order by r.id"#
         )
         .fetch(&mut conn);
@@ -150,7 +157,7 @@ impl Ledger {
             } else {
                 unsigned.into_iter().for_each(&mut fault);
             }
-            compare_state(&request, &entries, &mut fault);
+            compare_state(&request, &votes, &entries, &mut fault);
         }
         drop(requests);
         found.old_unsigned = too_old;
@@ -231,16 +238,17 @@ fn compare_decisions(
     }
 }
 
-/// Compares the state of a request with the last state in its log entries.
-fn compare_state(request: &Request, entries: &[Recorded], mut fault: impl FnMut(String)) {
+/// Compares the state of a request with the last state in its log entries, and a denial with
+/// the signed votes.
+fn compare_state(request: &Request, votes: &[VoteRow], entries: &[Recorded], mut fault: impl FnMut(String)) {
     // Log entries about claims and about the start of verification contain no state.
-    let decided = matches!(
-        request.state,
-        RequestState::Approved | RequestState::Denied | RequestState::Cancelled | RequestState::Succeeded
-    );
-    let recorded = entries.iter().rev().find_map(Recorded::state);
-    if decided && recorded.as_deref() != Some(request.state.as_str()) {
+    let decided = request.state == RequestState::Approved || request.state.is_final();
+    if decided && entries.iter().rev().find_map(|entry| entry.leads_to(request.state)) != Some(true) {
         fault(format!("its state is {}, but the audit log has another state", request.state.as_str()));
+    }
+    let denies = |row: &VoteRow| row.revision == request.revision && row.vote.verdict == Verdict::Deny;
+    if request.state == RequestState::Denied && !votes.iter().any(denies) {
+        fault("its state is denied, but nobody denied it".into());
     }
 }
 

@@ -5,7 +5,7 @@ use super::{
     parts::{state_pill, time},
 };
 use crate::{
-    cards::visible,
+    cards::{draw::upper, visible},
     interfaces::console::viewer::Viewer,
     workers::drill::{DrillOutcome, DrillReport},
 };
@@ -93,9 +93,10 @@ pub fn one(viewer: &Viewer, report: &DrillReport) -> Markup {
         viewer,
         html! {
             h1 { "Drill: " (visible::line(&report.fault)) " of " (visible::line(&report.target)) }
-            p { (pill(report.outcome)) " " (visible::line(&report.sentence())) "." }
+            p { (visible::line(&upper(&report.sentence()))) "." }
             (timeline(report))
             dl.facts {
+                div { dt { "Result" } dd { (pill(report.outcome)) } }
                 div { dt { "Started" } dd { (time(report.began)) } }
                 div { dt { "Detected" } dd { (yes(seconds.detected)) @if !report.noticed_as.is_empty() { ", as " (visible::line(&report.noticed_as.join(", "))) } } }
                 div { dt { "Proposed" } dd { (yes(seconds.proposed)) @if let Some(rule) = &report.rule { ", by rule \"" (visible::line(rule)) "\"" } } }

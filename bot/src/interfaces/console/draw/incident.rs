@@ -135,7 +135,7 @@ fn timeline(
             None => ("working", "in progress"),
             Some(HealingResult::Effective) => ("good", "helped"),
             Some(HealingResult::Ineffective) => ("bad", "did not help"),
-            Some(HealingResult::NotDone) => ("neutral", "not run"),
+            Some(HealingResult::NotDone) => ("neutral", "nothing was changed"),
         };
         add(Some(healing.asked), tone, format!("Rule “{}” requested a fix ({result})", healing.rule));
     }
@@ -155,6 +155,7 @@ fn timeline(
             RequestState::Succeeded => ("good", "Succeeded"),
             RequestState::Failed => ("bad", "Failed"),
             RequestState::RolledBack => ("bad", "Undone"),
+            RequestState::Unknown if draw::is_not_undone(request) => ("bad", "Not undone"),
             RequestState::Unknown => ("bad", "Result unknown"),
             RequestState::Expired => ("neutral", "Expired"),
             RequestState::Cancelled => ("neutral", "Cancelled"),

@@ -104,6 +104,7 @@ pub fn menu(menu: &Menu, here: Option<Here<'_>>) -> Markup {
                     @for need in menu.needs.iter().take(MAX_NEEDS).chain(&menu.news) {
                         li { a href=(need.link) data-need { strong { (prose(&need.verb)) ":" } " " (visible::line(&need.what))
                             @if !need.cluster.is_empty() { " in " (visible::line(&need.cluster)) }
+                            @if let Some(why) = &need.why { " (“" (visible::line(why)) "”)" }
                         } }
                     }
                 } }

@@ -56,9 +56,10 @@ impl Object<'_> {
                 h1 { (kind) " " (name) }
                 (buttons(self.usual, self.more))
                 div id="live" data-refresh="10" {
+                    (self.happened.open_incidents())
                     section aria-labelledby="state" { h2 id="state" { "State" } (self.state()) }
                     (self.budgets())
-                    (self.happened.draw())
+                    (self.happened.timeline())
                     (events(self.events))
                 }
                 @if self.is_measured { (charts(&MeasuredObject::of(self.target), self.range)) }

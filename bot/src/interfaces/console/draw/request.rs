@@ -74,7 +74,7 @@ pub fn request(
                         div { dt { "Target" } dd { a href=(page) { (visible::line(&request.plan.target.name)) } } }
                     }
                     div { dt { "Requested by" } dd { (visible::line(&request.ask.person.0)) " (" (request.ask.actor) ")" } }
-                    @if let Some(why) = &request.ask.why { div { dt { "Why" } dd { (prose(why)) } } }
+                    @if let Some(why) = &request.ask.why { div { dt { "Requester's reason" } dd { (prose(why)) } } }
                     @if let Some(incident) = incident_of(request) {
                         div { dt { "Incident" } dd { a href={ "/incidents/" (incident) } { (incident.short()) } } }
                     }

@@ -19,6 +19,10 @@ pub struct Happened {
 
 impl Happened {
     pub fn draw(&self) -> Markup {
+        html! { (self.open_incidents()) (self.timeline()) }
+    }
+
+    pub fn open_incidents(&self) -> Markup {
         html! {
             @if !self.incidents.is_empty() {
                 section aria-labelledby="incidents" {
@@ -30,6 +34,11 @@ impl Happened {
                     }
                 }
             }
+        }
+    }
+
+    pub fn timeline(&self) -> Markup {
+        html! {
             section aria-labelledby="timeline" {
                 h2 id="timeline" { "Timeline" }
                 @if self.moments.is_empty() { p.empty { "Nothing happened here in the last two days." } }

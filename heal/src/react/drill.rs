@@ -1,0 +1,32 @@
+//! Recognises incidents that a drill has caused and ended, so that no rule gets the credit.
+
+use crate::incident::Incident;
+use jiff::SignedDuration;
+use ledger::{Ledger, Phase, RequestFilter, Result, StepRecord};
+
+/// How many of the newest drills can have caused an incident.
+const DRILLS: u32 = 5;
+/// A fault can be detected before its step is stored as done, and the clocks of replicas differ.
+const MARGIN: SignedDuration = SignedDuration::from_secs(5);
+
+/// Returns true if the incident began during a drill, which then had to remove its fault itself.
+pub async fn has_removed_its_fault(ledger: &Ledger, incident: &Incident) -> Result<bool> {
+    let (targets, detected) = (incident.group.drill_targets(), incident.times.detected);
+    if targets.is_empty() {
+        return Ok(false);
+    }
+    let filter = RequestFilter {
+        targets: targets.iter().map(|target| target.key()).collect(),
+        action: Some("drill".into()),
+        before: Some(detected + MARGIN),
+        limit: DRILLS,
+        ..RequestFilter::default()
+    };
+    let removes = |step: &StepRecord| step.phase == Phase::Undo && step.intended_at >= detected;
+    for drill in ledger.requests(&filter).await? {
+        if ledger.view(drill.id).await?.is_some_and(|view| view.steps.iter().any(removes)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,54 @@
+//! Tests the runbooks for Strimzi with a simulated operator and a simulated Prometheus.
+
+use super::{Environment, practice, serve};
+use axum::http::{HeaderMap, Method, StatusCode};
+use ledger::{RequestState, testing};
+use practice::Product;
+use serde_json::json;
+
+/// Creates a Kafka cluster in which no partition is under-replicated, but two have only one copy.
+/// Its operator forgets restarts.
+async fn environment(name: &str) -> Environment {
+    let practice = practice("web").await;
+    for definition in practice::definitions(Product::Strimzi) {
+        practice.apply(definition);
+    }
+    for mut object in practice::kafka("default") {
+        practice.settled().await;
+        object["metadata"]["annotations"] = json!({"practice.petrel.dev/restart": "forget"});
+        practice.apply(object);
+    }
+    let is_ready = async || {
+        let pool = practice.get("kafka.strimzi.io/v1", "KafkaNodePool", Some("default"), "events");
+        pool.is_some_and(|pool| pool["status"]["nodeIds"] == json!([3, 4, 5]))
+    };
+    testing::eventually("the brokers", is_ready).await;
+    let answer = |_: Method, address: &str, _| {
+        let value = if address.contains("replicascount") { "2" } else { "0" };
+        let sample = json!({"metric": {}, "value": [jiff::Timestamp::now().as_second(), value]});
+        let body = json!({"status": "success", "data": {"resultType": "vector", "result": [sample]}});
+        (StatusCode::OK, HeaderMap::new(), body)
+    };
+    let url = serve(answer).await;
+    Environment::new(name, practice, ("prometheus", &url)).await
+}
+
+#[tokio::test]
+async fn a_restart_waits_for_new_pods_if_strimzi_only_removes_the_annotation() {
+    let env = environment("kafka_forget").await;
+    let id = env.ask("kafka-restart events").await.unwrap();
+    let view = env
+        .until(id, |view| {
+            let waits_for = view.run.as_ref().and_then(|run| run.waits_for.as_deref());
+            view.request.state.is_final() || waits_for.is_some_and(|what| what.contains("main-events-3"))
+        })
+        .await;
+    assert_eq!(view.request.state, RequestState::Running, "{:?}", view.request.note);
+}
+
+#[tokio::test]
+async fn no_broker_is_rebuilt_while_a_partition_has_only_one_copy() {
+    let env = environment("kafka_one_copy").await;
+    let refused = env.ask("kafka-rebuild-broker pod/main-events-3").await.unwrap_err();
+    assert!(refused.contains("Some partitions have only one copy."), "{refused}");
+}
