@@ -181,7 +181,7 @@ impl Gate {
         // Remove the text of attached files. Only the encrypted plan contains it.
         let with_files = ask.parameters;
         ask.parameters = catalogue::without_files(&ask.action, &with_files);
-        let planned = self.plan(id, &ask, &with_files, &who, &policy, now).await;
+        let planned = self.plan_new(id, &mut ask, &with_files, &who, &policy, now).await;
         let planned = self.make_temporary(id, &mut ask, &who, &policy, planned, now).await;
         let PlannedRequest { cluster, plan, shown, activity } = match planned {
             Ok(planned) => planned,
@@ -395,6 +395,26 @@ impl Gate {
                 Err(Unplanned::NoPlan(format!(
                     "cluster {name} did not respond within {limit} s; check it with `clusters`, then try again"
                 )))
+            }
+        }
+    }
+
+    /// Like [`Gate::plan`], but removes the namespace of the request if its target has none.
+    /// Only the cluster knows this for custom kinds. Otherwise the requester could choose the
+    /// namespace that the policy checks.
+    async fn plan_new(
+        &self,
+        id: RequestId,
+        ask: &mut Ask,
+        with_files: &Value,
+        who: &Who,
+        policy: &Policy,
+        now: Timestamp,
+    ) -> Result<PlannedRequest, Unplanned> {
+        loop {
+            let planned = self.plan(id, ask, with_files, who, policy, now).await?;
+            if planned.plan.target.namespace.is_some() || ask.target.namespace.take().is_none() {
+                return Ok(planned);
             }
         }
     }

@@ -24,8 +24,10 @@ impl Gate {
             return Ok(Explanation::NoPlan(stranger(&policy, &ask.actor).to_string()));
         };
         let target = cluster::exact(ask.target.clone());
-        let ask = &Ask { person: who.person.clone(), target, ..ask.clone() };
-        Ok(match self.plan(RequestId::new(), ask, &ask.parameters, &who, &policy, now).await {
+        let mut exact = Ask { person: who.person.clone(), target, ..ask.clone() };
+        let planned = self.plan_new(RequestId::new(), &mut exact, &ask.parameters, &who, &policy, now).await;
+        let ask = &exact;
+        Ok(match planned {
             Ok(PlannedRequest { cluster, shown, activity, .. }) => {
                 let asked = RequestFacts {
                     who: &who,

@@ -139,15 +139,16 @@ impl Planner<'_> {
         let (asked, cluster) = (self.scope.context.target, self.scope.context.cluster);
         let object =
             self.scope.named(&self.runbook.kind, asked.name.clone(), asked.namespace.clone()).await?;
+        let asked = Target { namespace: object.namespace.clone(), ..asked.clone() };
         if self.runbook.many {
             let all = chosen(cluster, &object).await?;
             self.blast.facts.push(counted(&object.kind, all.len()));
             let named: Vec<ObjectRef> = all.iter().map(reference_of).collect();
             self.scope.bind(&self.runbook.target, Binding::Objects(all.into_iter().zip(named).collect()));
-            return Ok(asked.clone());
+            return Ok(asked);
         }
         let seen = cluster.get(&object).await?;
-        let target = Target { uid: Some(text(&seen, "/metadata/uid")), ..asked.clone() };
+        let target = Target { uid: Some(text(&seen, "/metadata/uid")), ..asked };
         let object = ObjectRef { uid: target.uid.clone(), ..object };
         self.scope.bind(&self.runbook.target, Binding::Object(seen, object));
         Ok(target)
