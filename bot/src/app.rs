@@ -47,6 +47,7 @@ impl App {
         let clusters = Clusters::new(config.clusters.clone());
         let gate = Gate { ledger: ledger.clone(), clusters: clusters.clone(), policy: policy.clone() };
         let metrics: Arc<Metrics> = Arc::default();
+        config.intakes.iter().for_each(|intake| metrics.add_intake(&intake.name));
         let worker = format!("{}-{:04x}", process_name(), rand::random::<u16>());
         let healer = Healer {
             ledger: ledger.clone(),

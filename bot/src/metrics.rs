@@ -221,6 +221,14 @@ impl Metrics {
         self.intake.observe(took.as_secs_f64());
     }
 
+    /// Starts the series of `PetrelIntakeRefuses` at 0. Otherwise Prometheus could not tell the
+    /// first refusal after a restart from the one before it.
+    pub fn add_intake(&self, intake: &str) {
+        for outcome in ["cluster", "malformed", "size", "slow"] {
+            self.intake_refused.get_or_create(&FromIntake { intake: intake.into(), outcome }).inc_by(0);
+        }
+    }
+
     pub fn intake_refused(&self, intake: &str, why: &'static str) {
         self.intake_refused.get_or_create(&FromIntake { intake: intake.into(), outcome: why }).inc();
     }

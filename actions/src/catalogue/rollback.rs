@@ -5,13 +5,18 @@ use crate::cluster::ClusterError;
 use crate::json::items;
 use crate::objects::{PodRevision, STEP_ANNOTATION, canonical, revisions};
 use crate::policy::Access;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    IncidentFilter, Phase, RequestState, RequestView, StepRecord, StepState, event::Workload, incident::Group,
+    IncidentFilter, LedgerError, RequestFilter, RequestState, UndoWhen, event::Workload, incident::Group,
 };
+use std::ops::RangeInclusive;
 
 /// How many of a workload's newest incidents Petrel compares with its revisions.
 const MAX_INCIDENTS: u32 = 100;
+/// How many of a workload's newest requests Petrel compares with its revisions.
+const MAX_REQUESTS: u32 = 100;
+/// Tolerated difference between the clocks of Petrel and the cluster.
+const SKEW: SignedDuration = SignedDuration::from_secs(5);
 
 pub struct Rollback;
 
@@ -56,10 +61,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let revisions = revisions(&subject.cluster, &subject.object).await?;
     let current = canonical(subject.template());
     let to = context.parameters["to"].as_u64();
-    let attempts = undone_attempts(context, &revisions).await?;
+    let attempts = attempts(context).await.map_err(|error| PlanError::Busy(error.to_string()))?;
     let mut useful =
         if to.is_none() { releases(&revisions, &current, was_undone(&subject)) } else { Vec::new() };
-    useful.retain(|revision| revision.template == current || !is_among(&attempts, revision));
+    useful.retain(|revision| revision.template == current || !is_attempt(&attempts, revision));
     let wanted = choose(&useful, &current, is_observed(&subject), None)
         .or_else(|_| choose(&revisions, &current, is_observed(&subject), to))
         .map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.words())))?;
@@ -81,7 +86,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let blast = &mut draft.blast;
     // In a stuck rollout, some pods still run the wanted revision. The Deployment keeps them.
     blast.pods = blast.pods.saturating_sub(wanted.pods);
-    if was_rolled_back(&revisions, wanted) || is_among(&attempts, wanted) {
+    if was_rolled_back(&revisions, wanted) || is_attempt(&attempts, wanted) {
         blast.notes.push(format!(
             "revision {} was itself rolled back before; choose another one with --to, unless its fault is fixed",
             wanted.number
@@ -163,37 +168,66 @@ fn releases(revisions: &[PodRevision], current: &Value, was_undone: bool) -> Vec
     revisions.iter().filter(|one| one.template == *current || !is_useless(one)).cloned().collect()
 }
 
-/// Returns the revisions that a request has rolled out and then undone.
-async fn undone_attempts<'r>(
-    context: PlanContext<'_>,
-    revisions: &'r [PodRevision],
-) -> Result<Vec<&'r PodRevision>> {
-    let rolls_out =
-        |step: &Step| matches!(step, Step::Patch { body, .. } if body["spec"]["template"].is_object());
-    let undoes = |step: &StepRecord| (step.phase, step.state) == (Phase::Undo, StepState::Done);
+/// A change of the pod template that was not meant to stay, or that failed.
+struct Attempt {
+    /// The patch of the template.
+    change: Value,
+    /// The time of its request.
+    during: RangeInclusive<Timestamp>,
+}
+
+/// Returns the target's drills, temporary changes and failed changes that have ended.
+async fn attempts(context: PlanContext<'_>) -> Result<Vec<Attempt>, LedgerError> {
+    let Some(ledger) = context.ledger.filter(|_| context.target.kind == "Deployment") else {
+        return Ok(Vec::new());
+    };
+    let filter = RequestFilter {
+        targets: vec![context.target.key()],
+        states: vec![RequestState::Succeeded, RequestState::RolledBack],
+        limit: MAX_REQUESTS,
+        ..RequestFilter::default()
+    };
     let mut attempts = Vec::new();
-    for revision in revisions {
-        let Some((ledger, request)) = context.ledger.zip(revision.request) else { continue };
-        let view = ledger.view(request).await.map_err(|error| PlanError::Busy(error.to_string()))?;
-        let Some(RequestView { request, steps, .. }) = view else { continue };
-        // A return to an earlier release is no attempt, even if it was only temporary.
-        let is_new = revision.number == revision.first || request.state == RequestState::RolledBack;
-        if is_new
-            && request.plan.action != DEFINITION.name
-            && request.plan.target.key() == context.target.key()
-            && request.plan.steps.iter().any(|step| rolls_out(step.shown()))
-            && steps.iter().any(undoes)
+    for request in ledger.requests(&filter).await? {
+        let change = request.plan.steps.iter().find_map(|step| match step.shown() {
+            Step::Patch { body, .. } => body.pointer("/spec/template").cloned(),
+            _ => None,
+        });
+        let Some(change) = change else { continue };
+        let is_temporary = request.plan.flow.undo == UndoWhen::Always;
+        if request.state == RequestState::RolledBack
+            || request.plan.fault().is_some()
+            || is_temporary && !ledger.is_merged(request.id).await?
         {
-            attempts.push(revision);
+            attempts.push(Attempt { change, during: request.created_at - SKEW..=request.updated_at + SKEW });
         }
     }
     Ok(attempts)
 }
 
-/// Returns true if a revision is one of these attempts, or a later restart of one.
-fn is_among(attempts: &[&PodRevision], revision: &PodRevision) -> bool {
-    let release = without_restart(&revision.template);
-    attempts.iter().any(|one| one.first <= revision.first && without_restart(&one.template) == release)
+/// Returns true if a revision was created during an attempt, contains its change, and has never
+/// been a release. A release shows as a use of the revision that no attempt explains.
+fn is_attempt(attempts: &[Attempt], revision: &PodRevision) -> bool {
+    let is_in_it = |attempt: &Attempt| has_change(&revision.template, &attempt.change);
+    let mut origins = attempts.iter().filter(|one| one.during.contains(&revision.made) && is_in_it(one));
+    origins.any(|origin| {
+        // The undo of another attempt in the same time also returns to the revision.
+        let explains = |one: &&Attempt| is_in_it(one) || origin.during.contains(one.during.start());
+        revision.uses <= attempts.iter().filter(explains).count()
+    })
+}
+
+/// Returns true if a template has all values of a patch. Items of lists are matched by their names.
+fn has_change(template: &Value, change: &Value) -> bool {
+    match change {
+        Value::Object(fields) => {
+            fields.iter().all(|(name, value)| name.starts_with('$') || has_change(&template[name], value))
+        }
+        Value::Array(all) if all.iter().any(|item| item["name"].is_string()) => {
+            all.iter().all(|item| items(template).any(|own| has_change(own, item)))
+        }
+        value => template == value,
+    }
 }
 
 fn without_restart(template: &Value) -> Value {
@@ -293,7 +327,7 @@ mod tests {
 
     fn revision(number: u64, image: &str) -> PodRevision {
         let (template, made) = (json!({"image": image}), Timestamp::from_second(number as i64).unwrap());
-        PodRevision { number, template, cause: String::new(), pods: 0, made, first: number, request: None }
+        PodRevision { number, template, cause: String::new(), pods: 0, made, first: number, uses: 1 }
     }
 
     #[test]
@@ -310,6 +344,20 @@ mod tests {
         );
         let at_once = |revision: PodRevision| PodRevision { made: Timestamp::UNIX_EPOCH, ..revision };
         assert!(rolled_back([at_once(revision(2, "b")), at_once(again(1, 3))]), "within one second");
+    }
+
+    #[test]
+    fn a_revision_is_an_attempt_unless_it_has_also_been_a_release() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let tried = |image, from, to| Attempt { change: json!({"image": image}), during: at(from)..=at(to) };
+        let used = |uses| PodRevision { uses, ..revision(3, "debug") };
+        let once = [tried("debug", 2, 5)];
+        assert!(is_attempt(&once, &used(1)));
+        assert!(!is_attempt(&once, &used(2)), "somebody has released it since");
+        assert!(!is_attempt(&once, &revision(1, "debug")), "it is older than the attempt");
+        assert!(!is_attempt(&once, &revision(4, "good")), "the undo has created it");
+        assert!(is_attempt(&[tried("debug", 2, 5), tried("debug", 8, 9)], &used(2)));
+        assert!(is_attempt(&[tried("debug", 2, 5), tried("repair", 4, 4)], &used(2)));
     }
 
     #[test]

@@ -1,12 +1,10 @@
 //! Reads the earlier pod templates of a workload.
 //! Kubernetes stores them as ReplicaSets, or as ControllerRevisions for other workloads.
 
-use super::diff::STEP_ANNOTATION;
 use super::pods::{controller, text};
 use super::selector::Selector;
 use crate::cluster::{Cluster, ClusterError};
 use jiff::Timestamp;
-use ledger::RequestId;
 use serde_json::Value;
 
 /// A label that the Deployment controller adds to pods, but not to the template of the Deployment.
@@ -27,9 +25,8 @@ pub struct PodRevision {
     /// The first number that Kubernetes gave this revision.
     /// A revision gets a new number when its Deployment returns to it.
     pub first: u64,
-    /// The request that last changed the Deployment while this revision was current, unless that
-    /// change was an undo. Always `None` except for Deployments.
-    pub request: Option<RequestId>,
+    /// How often the workload has changed to this revision. Kubernetes counts only for Deployments.
+    pub uses: usize,
 }
 
 /// Returns the revisions of a workload, oldest first.
@@ -53,11 +50,7 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
                 object["revision"].as_u64()?
             };
             let earlier = object["metadata"]["annotations"][EARLIER_NUMBERS].as_str();
-            // The current ReplicaSet gets a copy of its Deployment's annotations.
-            let step = object["metadata"]["annotations"][STEP_ANNOTATION].as_str();
-            let step = step.filter(|step| is_deployment && step.contains("/act/"));
             Some(PodRevision {
-                request: step.and_then(|step| step.split('/').next()?.parse().ok()),
                 number,
                 template: canonical(if is_deployment {
                     &object["spec"]["template"]
@@ -68,6 +61,7 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
                 pods: object["status"]["replicas"].as_u64().unwrap_or(0) as u32,
                 made: text(object, "/metadata/creationTimestamp").parse().unwrap_or_default(),
                 first: earlier.and_then(|numbers| numbers.split(',').next()?.parse().ok()).unwrap_or(number),
+                uses: 1 + earlier.map_or(0, |numbers| numbers.split(',').count()),
             })
         })
         .collect();

@@ -151,14 +151,16 @@ async fn a_rollback_skips_an_undone_attempt_also_after_later_changes() {
     let env = Environment::new("runner_undone_attempt").await;
     env.deployment("checkout", 2).await;
     let _runner = env.runner("w1").await;
-    for line in [
-        "set-image deploy/checkout app=shop/app:2",
-        "set-image deploy/checkout app=shop/app:3 --for 1s",
-        "scale deploy/checkout 3",
-        "rollback deploy/checkout",
-    ] {
-        env.ends(env.ask(line).await, RequestState::Succeeded).await;
-    }
+    let run = async |line: &str| env.ends(env.ask(line).await, RequestState::Succeeded).await;
+    run("set-image deploy/checkout app=shop/app:2").await;
+    let temporary = env.ask("set-image deploy/checkout app=shop/app:debug --for 1h").await;
+    super::steps::paused(&env, temporary).await;
+    run("scale deploy/checkout 3").await;
+    run("restart deploy/checkout").await;
+    env.cancel(temporary).await;
+    env.ends(temporary, RequestState::Succeeded).await;
+    run("scale deploy/checkout 2").await;
+    run("rollback deploy/checkout").await;
     assert_eq!(env.image("checkout"), "shop/app:1");
 }
 

@@ -86,13 +86,13 @@ groups:
           description: "Petrel stopped trying to deliver {{ $value }} cards within a day. `petrel check` names the room and the reason."
 
       # These refusals lose alerts of an authenticated sender.
-      # A series begins at 1, which `increase` does not count. The second part finds new series.
+      # `increase` misses a refusal before the first scrape of a replica. The second part finds it.
       - alert: PetrelIntakeRefuses
         expr: |
           sum by (intake, outcome) (
             increase(petrel_intake_refused_total{outcome=~"cluster|malformed|size|slow"}[15m]) > 0
             or (
-              petrel_intake_refused_total{outcome=~"cluster|malformed|size|slow"}
+              petrel_intake_refused_total{outcome=~"cluster|malformed|size|slow"} > 0
               unless last_over_time(petrel_intake_refused_total[1d] offset 15m)
             )
           )
