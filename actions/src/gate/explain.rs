@@ -68,8 +68,9 @@ impl Gate {
         else {
             return Ok(Explanation::NoPlan(stranger(&policy, &ask.actor).to_string()));
         };
-        let ask =
-            &Ask { person: who.person.clone(), target: cluster::exact(ask.target.clone()), ..ask.clone() };
+        let mut target = cluster::exact(ask.target.clone());
+        target.namespace = target.namespace.filter(|_| plan.target.namespace.is_some());
+        let ask = &Ask { person: who.person.clone(), target, ..ask.clone() };
         let activity =
             self.ledger.activity(&ask.person, &ask.action, &ask.target, policy.counted(), now).await?;
         let asked =

@@ -126,9 +126,12 @@ impl Scope {
     /// Returns the scope of one object.
     /// Like in RBAC, a Namespace object belongs to its own namespace.
     /// Therefore, a rule about a namespace also protects the Namespace object.
-    /// A list or a selector of Namespaces has the scope of all namespaces.
+    /// A list or a selector of Namespaces has the scope of all namespaces. So does a `Namespace`
+    /// inside another namespace, which can be a custom resource with the same kind.
     pub fn of_object(kind: &str, namespace: Option<&str>, name: &str) -> Scope {
-        if kind == "Namespace" && !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
+        let is_one = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        let is_inside_another = namespace.is_some_and(|namespace| !["", name].contains(&namespace));
+        if kind == "Namespace" && (!is_one || is_inside_another) {
             return Scope::AllNamespaces;
         }
         let namespace = if kind == "Namespace" { Some(name) } else { namespace };

@@ -434,3 +434,16 @@ fn conditions_get_the_result_of_a_relative_scale() {
     let refusal = "refuse by nobody scales production to zero";
     assert_eq!([-3, -2, 3].map(|by| scale(by) == refusal), [true, false, false]);
 }
+
+#[test]
+fn a_custom_resource_named_namespace_does_not_escape_the_rules_of_its_namespace() {
+    let policy = policy(
+        "[[rule]]\nname = \"vault\"\naction = \"*\"\ndecide = \"refuse\"\nwhen = 'target.namespace == \"vault\"'\n\
+         [[rule]]\nname = \"rest\"\naction = \"*\"\ndecide = \"allow\"",
+    );
+    for (namespace, is_refused) in [(None, false), (Some("vault"), true)] {
+        let mut case = Case::new("console:ann", "apply");
+        case.ask.target = ledger::Target::new("lab", namespace, "Namespace", "bus");
+        assert_eq!(case.short(&policy).starts_with("refuse"), is_refused, "{}", case.short(&policy));
+    }
+}
