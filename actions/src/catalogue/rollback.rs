@@ -106,6 +106,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             wanted.number
         ));
     }
+    if to.is_none() {
+        blast.notes.extend(doubts(&attempts, &revisions, wanted));
+    }
     if !wanted.cause.is_empty() {
         blast.facts.push((format!("Revision {}", wanted.number), wanted.cause.clone()));
     }
@@ -215,6 +218,26 @@ fn is_attempt(attempts: &[Attempt], revision: &PodRevision) -> bool {
         let explains = |one: &&Attempt| is_in_it(one) || origin.during.contains(one.during.start());
         revision.uses <= attempts.iter().filter(explains).count()
     })
+}
+
+/// Returns warnings if attempts make it uncertain that `wanted` is the previous release.
+fn doubts(attempts: &[Attempt], revisions: &[PodRevision], wanted: &PodRevision) -> Vec<String> {
+    let skipped = revisions.iter().filter(|one| one.number > wanted.number && is_attempt(attempts, one));
+    let skipped: Vec<String> = skipped.map(|revision| revision.number.to_string()).collect();
+    let mut doubts = Vec::new();
+    if !skipped.is_empty() {
+        doubts.push(format!(
+            "skips revisions from the time of a drill, or of a failed or temporary change: {}; choose one with --to",
+            skipped.join(", ")
+        ));
+    }
+    if wanted.uses > 1 && attempts.iter().any(|attempt| has_change(&wanted.template, &attempt.change)) {
+        doubts.push(format!(
+            "a failed or temporary change has used revision {}, so it may not be the previous release",
+            wanted.number
+        ));
+    }
+    doubts
 }
 
 /// Returns true if a template has all values of a patch. Items of lists are matched by their names.
@@ -356,6 +379,10 @@ mod tests {
         assert!(!is_attempt(&once, &used(2)), "somebody has released it since");
         assert!(!is_attempt(&once, &revision(1, "debug")), "it is older than the attempt");
         assert!(!is_attempt(&once, &revision(4, "good")), "the undo has created it");
+        let doubt = |wanted: &PodRevision| doubts(&once, &[used(1)], wanted).concat();
+        assert!(doubt(&revision(1, "good")).contains("temporary change: 3;"));
+        assert!(doubt(&used(2)).contains("may not be the previous release"));
+        assert_eq!(doubt(&revision(4, "good")), "");
         assert!(is_attempt(&[tried("debug", 2, 5), tried("debug", 8, 9)], &used(2)));
         assert!(is_attempt(&[tried("debug", 2, 5), tried("repair", 4, 4)], &used(2)));
     }
