@@ -90,8 +90,8 @@ impl KnownSender {
     }
 }
 
-/// A request body that fails if it does not arrive in time. The time includes the wait for other
-/// bodies.
+/// A request body that fails if it does not arrive in time.
+/// The time includes the wait for other bodies.
 pub struct LimitedBody {
     body: Incoming,
     over: Pin<Box<Sleep>>,
