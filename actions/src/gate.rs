@@ -4,6 +4,7 @@
 mod answer;
 mod cancel;
 mod explain;
+mod namespace;
 mod pull_request;
 mod stored;
 mod temporary;
@@ -334,7 +335,7 @@ impl Gate {
     }
 
     /// Plans a request without writing anything.
-    /// If the policy refuses every possible plan, the gate reads nothing from the cluster.
+    /// If the policy refuses every possible plan, the gate reads no object of the cluster.
     /// `with_files` are the parameters with the text of attached files, which `ask` may lack.
     #[tracing::instrument(level = "debug", skip_all)]
     async fn plan(
@@ -395,26 +396,6 @@ impl Gate {
                 Err(Unplanned::NoPlan(format!(
                     "cluster {name} did not respond within {limit} s; check it with `clusters`, then try again"
                 )))
-            }
-        }
-    }
-
-    /// Like [`Gate::plan`], but removes the namespace of the request if its target has none.
-    /// Only the cluster knows this for custom kinds. Otherwise the requester could choose the
-    /// namespace that the policy checks.
-    async fn plan_new(
-        &self,
-        id: RequestId,
-        ask: &mut Ask,
-        with_files: &Value,
-        who: &Who,
-        policy: &Policy,
-        now: Timestamp,
-    ) -> Result<PlannedRequest, Unplanned> {
-        loop {
-            let planned = self.plan(id, ask, with_files, who, policy, now).await?;
-            if planned.plan.target.namespace.is_some() || ask.target.namespace.take().is_none() {
-                return Ok(planned);
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use crate::app::App;
 use crate::config::{ComplianceCheck, Config};
-use crate::database;
+use crate::database::{self, OpenDatabase};
 use crate::interfaces::platform::ConsoleRooms;
 use crate::interfaces::tls::tls;
 use crate::interfaces::{
@@ -23,7 +23,7 @@ use axum::response::{IntoResponse, Response};
 use jiff::Timestamp;
 use ledger::{Ticker, supervise};
 use secrecy::ExposeSecret;
-use std::{net::SocketAddr, sync::Arc, time::Duration, time::Instant};
+use std::{net::SocketAddr, os::fd::AsFd, sync::Arc, time::Duration, time::Instant};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -31,6 +31,8 @@ use tower_http::{catch_panic::CatchPanicLayer, trace::TraceLayer};
 
 /// Maximum time for a clean stop. By default, Kubernetes kills a pod after 30 s.
 const STOP_WITHIN: Duration = Duration::from_secs(25);
+/// How long the first connections wait for the start, before they get an error.
+const SILENT_START: Duration = Duration::from_secs(1);
 /// Delay between attempts to listen for database notifications.
 const LISTEN_AGAIN: Duration = Duration::from_secs(1);
 
@@ -67,7 +69,7 @@ pub async fn serve(config: Config) -> Result<()> {
     let listeners = bind_listeners(&config).await?;
     let key =
         config.audit.as_ref().map(|audit| checkpoint::signing_key(&audit.signing_key_file)).transpose()?;
-    let Some(database) = database::open(&config.database, &stop).await? else { return Ok(()) };
+    let Some(database) = open_database(&config, &listeners.server, &stop).await? else { return Ok(()) };
     let app = App::new(config, database.ledger.clone(), policy, stop.clone());
     app.metrics.count_panics();
     app.healer.rules.reload().context("cannot use the healing rules")?;
@@ -113,12 +115,7 @@ pub async fn serve(config: Config) -> Result<()> {
 
     let address = app.config.address("/");
     tracing::info!(address, worker = app.worker, took_ms = begun.elapsed().as_millis(), "ready");
-    let rules = server::ServerLimits {
-        limits: server::ConnectionLimits::of_process(),
-        proxies: app.config.server.trusted_proxies.clone(),
-        ..server::ServerLimits::default()
-    };
-    tasks.spawn(server::serve(listeners.server, rules, router(app.clone()), stop.clone()));
+    tasks.spawn(server::serve(listeners.server, limits(&app.config), router(app.clone()), stop.clone()));
 
     stop.cancelled().await;
     tasks.close();
@@ -133,6 +130,32 @@ pub async fn serve(config: Config) -> Result<()> {
     database.close().await?;
     tracing::info!("stopped");
     Ok(())
+}
+
+fn limits(config: &Config) -> server::ServerLimits {
+    server::ServerLimits {
+        limits: server::ConnectionLimits::of_process(),
+        proxies: config.server.trusted_proxies.clone(),
+        ..server::ServerLimits::default()
+    }
+}
+
+/// Waits for the database. If that takes long, answers health checks meanwhile, and tells all other
+/// callers why they must wait. Returns `None` if the process is stopped.
+async fn open_database(
+    config: &Config,
+    listener: &TcpListener,
+    stop: &CancellationToken,
+) -> Result<Option<OpenDatabase>> {
+    let mut open = std::pin::pin!(database::open(&config.database, stop));
+    if let Ok(opened) = tokio::time::timeout(SILENT_START, &mut open).await {
+        return opened;
+    }
+    let listener = TcpListener::from_std(listener.as_fd().try_clone_to_owned()?.into())?;
+    let opened = CancellationToken::new();
+    tokio::spawn(server::serve(listener, limits(config), api::while_starting(), opened.clone()));
+    let _stop_answering = opened.drop_guard();
+    open.await
 }
 
 /// The sockets of a replica, named like their tables in `petrel.toml`.

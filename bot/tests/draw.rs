@@ -253,7 +253,7 @@ states! {
     asking_for_approval_of_the_rest: asking_for_approval();
     verifying_with_progress: with_run(verifying(), Phase::Verify, Some("4 of 6 pods ready"), &[(Phase::Act, StepState::Done)]);
     being_cancelled: with_run(
-        verifying().cancel(&"console:bob".parse().unwrap(), Some("wrong shop"), at(80)).unwrap(),
+        verifying().cancel(&"api:b".parse().unwrap(), Some(&ledger::Person("bob".into())), Some("wrong shop"), at(80)).unwrap(),
         Phase::Verify, Some("4 of 6 pods ready"), &[(Phase::Act, StepState::Done)]);
     succeeded: with_run(verifying().end(Ended::Succeeded, at(100)).unwrap(), Phase::Done, None, &[(Phase::Act, StepState::Done)]);
     refused: view(request(ask(), Decision::Refuse {
@@ -263,7 +263,7 @@ states! {
         ..view(request(ask(), needs(1, false)).vote(&[], &vote("bob", Verdict::Deny, Some("not during the sale"))).unwrap())
     };
     expired: view(request(ask(), needs(1, false)).expire(None, at(1801)).unwrap());
-    cancelled: view(request(ask(), needs(1, false)).cancel(&"console:ann".parse().unwrap(), Some("changed my mind"), at(5)).unwrap());
+    cancelled: view(request(ask(), needs(1, false)).cancel(&"console:ann".parse().unwrap(), None, Some("changed my mind"), at(5)).unwrap());
     failed: with_run(
         started().end(Ended::Failed("the cluster refuses this as invalid: quota exceeded; nothing was changed".into()), at(70)).unwrap(),
         Phase::Done, None, &[(Phase::Act, StepState::Failed)]);
@@ -403,6 +403,14 @@ fn the_title_of_a_result_has_no_reason_because_everybody_in_a_room_reads_it() {
     let line = draw::result(&view(denied), &labels());
     assert!(line.is_line() && line.title.ends_with(": denied by bob"), "{}", line.title);
     assert_eq!(line.text.as_deref(), Some("not during the sale"));
+}
+
+#[test]
+fn a_very_short_run_is_not_done_in_zero_seconds() {
+    let mut view = with_run(Request { state: RequestState::Succeeded, ..started() }, Phase::Done, None, &[]);
+    view.run.as_mut().unwrap().ended_at = Some(at(60));
+    let title = draw::result(&view, &labels()).title;
+    assert!(title.contains(": done in less than 1 s"), "{title}");
 }
 
 #[test]

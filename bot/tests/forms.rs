@@ -71,6 +71,12 @@ async fn a_form_without_a_needed_reason_is_shown_again() {
     let given = [("target", "deploy/checkout"), ("namespace", "shop"), ("cluster", "prod-eu")];
     let page = ann.post("/commands/restart", &[&own[..], &given].concat(), "text/html").await.text;
     assert!(page.contains("Needs a reason") && page.contains("data-command=\"restart\""), "{page}");
+    assert!(page.contains("Why (required)") && page.matches(" autofocus").count() == 1, "{page}");
+    for (command, is_required) in [("restart", true), ("pause", false)] {
+        let form = format!("/commands/{command}?target=deploy/checkout&namespace=shop&cluster=prod-eu");
+        let page = ann.get(&form).await.text;
+        assert_eq!(page.contains("Why (required)"), is_required, "{page}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

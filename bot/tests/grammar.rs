@@ -217,7 +217,8 @@ fn habits_from_other_tools_get_advice() {
         ("helm list", "Did you mean `releases`?"),
         ("approve", "`requests` lists the open requests"),
         ("approve", "Example: approve <ID> prod-eu"),
-        ("undo", "Replace <ID> with the id of a request. `requests` lists"),
+        ("undo", "To take back a release, use `rollback`."),
+        ("undo", "`requests --all` lists"),
     ] {
         assert!(wrong(line).contains(advice), "{line}: {}", wrong(line));
     }
@@ -356,6 +357,8 @@ fn a_runbook_is_a_command_as_long_as_it_is_loaded() {
         typed(&format!("break-glass kafka scale-out events --why x {place}")),
         Ok(ParsedCommand::Ask(line)) if line.break_glass
     ));
+    // Only the cluster knows whether this kind has a namespace.
+    assert!(typed("kafka-scale-out events -c prod-eu").is_ok());
     assert!(wrong(&format!("kafka scale-out events --ad 2 {place}")).contains("scale-out events --add 2"));
     assert!(draw::text(&overview(), str::to_string).contains("Runbooks\n    kafka-scale-out"));
     let names = CompletionNames {

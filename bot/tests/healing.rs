@@ -313,7 +313,7 @@ async fn a_rule_acts_when_the_silence_ends() {
 }
 
 /// Reports a problem in a cluster that the configuration does not contain.
-async fn report_problem(env: &Environment, epoch: i64) {
+async fn report_problem(env: &Environment, change: fn(ObjectProblem) -> ProblemChange, epoch: i64) {
     let key = ProblemKey {
         kind: ProblemKind::ImagePullBackOff,
         namespace: "shop".into(),
@@ -322,11 +322,24 @@ async fn report_problem(env: &Environment, epoch: i64) {
     };
     let home = PodPlacement { workload: Some(("Deployment".into(), "cart".into())), node: None };
     let problem = ObjectProblem { key, since: env.now, message: "not found".into(), home };
-    let event = kubernetes::event("gone", &ProblemChange::Began(problem), epoch);
+    let event = kubernetes::event("gone", &change(problem), epoch);
     let fresh =
         env.app.ledger.receive_events("kubernetes/gone", &[kubernetes::new_event(event)], env.now).await;
     assert_eq!(fresh.unwrap(), 1, "epoch {epoch}");
     fold::fold(&env.app.healer, &Owners::default(), env.now).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_problem_can_begin_again_and_the_next_watcher_knows_whether_it_fires() {
+    let env = Environment::new("healing_flapping_problem").await;
+    let reported = async || env.app.ledger.active_reports("gone", "kubernetes/gone").await.unwrap().len();
+    // After the third round, the alert is flapping.
+    for round in 0..4 {
+        report_problem(&env, ProblemChange::Began, 1).await;
+        assert_eq!(reported().await, 1, "round {round}");
+        report_problem(&env, ProblemChange::Ended, 1).await;
+        assert_eq!(reported().await, 0, "round {round}");
+    }
 }
 
 /// Closes the problems of clusters without a watcher, ten minutes later. Returns their number.
@@ -345,7 +358,7 @@ async fn the_problems_of_a_cluster_that_is_no_longer_watched_are_closed_when_its
     for round in 0..2 {
         // Another replica, with an older configuration, still watches the cluster.
         let watcher = ledger.take_lease("lookout.gone", "other", minute).await.unwrap().unwrap();
-        report_problem(&env, watcher.epoch).await;
+        report_problem(&env, ProblemChange::Began, watcher.epoch).await;
         assert_eq!(close_unwatched(&env).await, 0, "the cluster still has a watcher");
         assert!(env.open_incident().await.names.contains("ImagePullBackOff"), "round {round}");
         ledger.give_lease(&watcher).await.unwrap();

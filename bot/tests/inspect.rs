@@ -102,17 +102,23 @@ async fn a_scheduled_inspection_tells_the_room_only_what_has_changed() {
     let config = format!("{ROOM}[heal]\nrules = {:?}\n", folder.path());
     let env = Environment::with("inspect_schedule", &config).await;
     env.app.healer.rules.reload().unwrap();
-    let first = env.titled("ops", "ann", "1 finding, 1 new, 0 solved").await;
+    let news = async |at: usize, counts: &str| {
+        let card: Card = eventually(counts, async || env.cards("ops", "ann").await.into_iter().nth(at)).await;
+        assert_eq!(card.title, "prod-eu: inspection results", "rooms without rights see the title");
+        assert!(card.text.as_deref().is_some_and(|text| text.starts_with(counts)), "{card:?}");
+        card
+    };
+    let first = news(0, "1 new, 0 solved").await;
     let (title, text) = &first.fields[0];
     assert_eq!(title, "promql(\"up\") == 1");
     assert!(text.contains("could not be checked"), "there is no Prometheus: {text}");
 
     deploy(&env, "registry.shop.example/site:latest");
-    let second = env.titled("ops", "ann", "2 findings, 1 new, 0 solved").await;
+    let second = news(1, "1 new, 0 solved").await;
     let titles = |card: &Card| card.fields.iter().map(|(title, _)| title.clone()).collect::<Vec<_>>();
     assert_eq!(titles(&second), ["Images without a fixed version"]);
     deploy(&env, "registry.shop.example/site:1.2");
-    let third = env.titled("ops", "ann", "1 finding, 0 new, 1 solved").await;
+    let third = news(2, "0 new, 1 solved").await;
     assert_eq!(titles(&third), ["Solved"]);
     assert_eq!(env.cards("ops", "ann").await.len(), 3, "it also ran between the changes");
 }

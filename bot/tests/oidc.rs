@@ -12,6 +12,7 @@ use bot::{app::App, serve};
 use jiff::Timestamp;
 use ledger::{EntryFilter, testing::PATIENCE};
 use reqwest::{Client, Response};
+use sha2::{Digest, Sha256};
 use std::{path::Path, process::Stdio};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
@@ -217,8 +218,15 @@ async fn a_person_signs_in_a_terminal_which_ends_with_their_session() {
     };
     assert_eq!((status(&app).await, status(&replaced).await), (StatusCode::OK, StatusCode::UNAUTHORIZED));
 
-    let csrf = cat.csrf().await;
+    let (csrf, session) =
+        (cat.csrf().await, app.ledger.session(id, Timestamp::now()).await.unwrap().unwrap());
     cat.post("/sign-out", &[("csrf", &csrf)], "text/html").await;
+    // Simulate a terminal whose session began earlier, but is stored only now.
+    let expires = session.expires - jiff::SignedDuration::from_secs(5);
+    let late = hex::encode(Sha256::digest("petrel_late"));
+    app.ledger.begin_session(&late, &ledger::Session { expires, ..session }).await.unwrap();
+    let call = Request::get("/api/v1/clusters").header("authorization", "Bearer petrel_late");
+    assert_eq!(cat.send(call, Body::empty()).await.status(), StatusCode::UNAUTHORIZED);
     let ask = petrel(&["ask", "whoami"]).output().await.unwrap();
     assert!(!ask.status.success(), "signing out ends the terminal: {ask:?}");
     let filter = EntryFilter { kind: Some("sign_in.terminal".into()), limit: 9, ..EntryFilter::default() };

@@ -62,7 +62,7 @@ pub async fn cancel(
     why: Option<&str>,
     now: Timestamp,
 ) -> Result<Request, Refusal> {
-    match ledger.cancel(request, &actor(by), why, now).await.unwrap() {
+    match ledger.cancel(request, &actor(by), None, why, now).await.unwrap() {
         Decided::Accepted(request) => Ok(request),
         Decided::Refused(refusal) => Err(refusal),
     }

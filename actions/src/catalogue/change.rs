@@ -54,7 +54,7 @@ pub fn strategic_patch(from: &Value, to: &Value) -> Value {
 
 /// Returns the merge key of a list in a pod template (`patchMergeKey` in k8s.io/api/core/v1).
 /// Lists without a merge key are replaced as a whole.
-fn merge_key(list: &str) -> Option<&'static str> {
+pub(super) fn merge_key(list: &str) -> Option<&'static str> {
     Some(match list {
         "containers"
         | "initContainers"

@@ -30,6 +30,7 @@ mod manifest;
 mod parameter;
 mod pause;
 mod prelude;
+mod previous_release;
 mod proposed;
 mod restart;
 mod restore;

@@ -162,7 +162,16 @@ impl LiveTarget {
             blast.pods = blast.pods.saturating_sub(partition as u32);
         }
         let spec = &self.object["spec"];
-        let ready = self.object["status"]["readyReplicas"].as_u64().unwrap_or(0);
+        let count = |field: &str| self.object["status"][field].as_u64().unwrap_or(0);
+        if blast.of > self.replicas() && count("updatedReplicas") < count("replicas") {
+            blast.notes.push(format!(
+                "{} has {} pods instead of {}, because its last rollout has not finished",
+                self.words(),
+                blast.of,
+                self.replicas()
+            ));
+        }
+        let ready = count("readyReplicas");
         let waits = self.reference.kind == "StatefulSet" && spec["podManagementPolicy"] != "Parallel";
         if waits && !self.updates_on_delete() && ready < u64::from(self.replicas()) {
             blast.notes.push(

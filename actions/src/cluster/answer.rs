@@ -79,6 +79,26 @@ pub fn without_objects(message: &str) -> String {
     message.into()
 }
 
+/// Explains a failed connection in plain words. Other errors keep their own text.
+/// Never suggests another attempt, because a write may have happened.
+pub fn no_answer(error: &(dyn std::error::Error + 'static)) -> String {
+    const CHECK: &str = "Check the API server and the network; `clusters` shows whether it answers";
+    let (all, mut cause, mut is_lost) = (chain(error), error, false);
+    while let Some(inner) = cause.source() {
+        is_lost |= inner.is::<hyper::Error>() || inner.is::<std::io::Error>();
+        cause = inner;
+    }
+    if all.to_lowercase().contains("certificate") {
+        format!("a certificate was refused ({cause}). Check the certificates in the cluster's configuration")
+    } else if all.contains("client error (Connect)") {
+        format!("Petrel cannot connect ({cause}). {CHECK}")
+    } else if is_lost {
+        format!("the connection was lost. {CHECK}")
+    } else {
+        all
+    }
+}
+
 /// Returns the error with all its causes. One of them may be "connection refused".
 pub fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();

@@ -174,7 +174,8 @@ impl Cluster {
             self.answered();
             return self.other(connect::sign_in_failed(auth));
         }
-        self.lost(answer::chain(error))
+        tracing::info!(cluster = self.name(), error = answer::chain(error), "a call got no answer");
+        self.lost(answer::no_answer(error))
     }
 
     /// Tells the circuit breaker that the cluster has not responded.

@@ -113,7 +113,11 @@ async fn read(connection: Connection, prints: usize) -> Result<Executed, Broken>
     let mut stream = connection.into_stream();
     let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
     while let Some(message) = stream.next().await {
-        let bytes = match message.map_err(|error| Broken::Lost(error.to_string()))? {
+        let Ok(message) = message.inspect_err(|error| tracing::info!(%error, "lost a command's connection"))
+        else {
+            break;
+        };
+        let bytes = match message {
             Message::Binary(bytes) => bytes,
             Message::Close(_) => break,
             _ => continue,

@@ -120,6 +120,17 @@ pub fn exact(target: Target) -> Target {
     }
 }
 
+/// Returns the short kind for requests, cards and policies, such as `KafkaNodePool`.
+/// Keeps the API group if a built-in kind has the same name.
+pub fn short_kind(kind: &str) -> String {
+    let (name, group) = kind.split_once('.').unwrap_or((kind, ""));
+    match by_word(name) {
+        Some(known) if known.group() == group || group.is_empty() => known.kind.into(),
+        Some(_) => kind.into(),
+        None => name.into(),
+    }
+}
+
 /// Returns the known name that is most similar to a mistyped one.
 pub fn nearest(word: &str) -> Option<String> {
     let known: Vec<String> = words().map(|(known, _)| known).collect();

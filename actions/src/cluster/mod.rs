@@ -33,7 +33,7 @@ pub use discover::Discovered;
 pub use error::{ClusterError, Result};
 pub use exec::{ExecLimits, Executed};
 pub use health::Health;
-pub use kind::{BuiltInKind, KINDS, by_kind, by_word, exact, nearest};
+pub use kind::{BuiltInKind, KINDS, by_kind, by_word, exact, nearest, short_kind};
 pub use list::Readable;
 pub(crate) use object::FIELD_MANAGER;
 pub use path::{is_dns_label, is_dns_subdomain};

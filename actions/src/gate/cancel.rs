@@ -12,7 +12,8 @@ use tracing::{Instrument, debug_span};
 
 impl Gate {
     /// Cancels a request. The requester and possible approvers may do that.
-    /// If no approval was needed, everybody who may make the same request can also cancel it.
+    /// If no approval was needed, people who may make the same request without approval can also
+    /// cancel it, and so can those who would approve it.
     pub async fn cancel(
         &self,
         request: RequestId,
@@ -47,7 +48,7 @@ impl Gate {
         if let Err(refusal) = self.may_cancel(&policy, &who, actor, &view.request, now) {
             return Ok(Decided::Refused(refusal));
         }
-        self.ledger.cancel(request, actor, why, now).await
+        self.ledger.cancel(request, actor, Some(&who.person), why, now).await
     }
 
     pub(super) fn may_cancel(
@@ -76,12 +77,15 @@ impl Gate {
                 let decision = with_facts(&self.clusters, who, &ask, &request.plan, now, |facts| {
                     policy.decide(facts).decision
                 });
-                let refused = Refusal::Policy {
-                    reason: format!(
-                        "Only {asker}, who asked for it, or someone who may request it too can cancel this."
-                    ),
-                };
-                if matches!(decision, Decision::Refuse { .. }) { Err(refused) } else { Ok(()) }
+                match decision {
+                    Decision::Allow { .. } => Ok(()),
+                    Decision::Needs { quorum, .. } if policy.may_vote(who, asker, &quorum).is_ok() => Ok(()),
+                    _ => Err(Refusal::Policy {
+                        reason: format!(
+                            "Only {asker}, who asked for it, or someone who may approve such a change or make it alone can cancel this."
+                        ),
+                    }),
+                }
             }
         }
     }

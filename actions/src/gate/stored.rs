@@ -47,18 +47,14 @@ fn still_enough(
         };
         policy.is_enough(&request.decision, &decision)
     };
-    let (is_stricter, changed) = if policy.version() == request.policy {
-        // Older requests lack the identity provider's groups, so an approval can look insufficient.
-        // Refuse only if maintenance or error budgets make the difference.
-        let is_stricter = !is_enough(policy) && policy.at_best(&request.ask.target).iter().any(is_enough);
-        (is_stricter, "The maintenance or the error budget")
+    let has_policy_changed = request.ask.not_before.is_some() && policy.version() != request.policy;
+    let changed = if has_policy_changed && !(policy.person(&who.person).is_some() && is_enough(policy)) {
+        "The policy"
+    } else if !is_enough(policy) && policy.at_best(&request.ask.target).iter().any(is_enough) {
+        "The maintenance or the error budget"
     } else {
-        let is_known = || policy.person(&who.person).is_some();
-        (request.ask.not_before.is_some() && !(is_known() && is_enough(policy)), "The policy")
-    };
-    if !is_stricter {
         return Ok(());
-    }
+    };
     let reason = format!(
         "{changed} has changed since the approval, and the policy is stricter now. Request the change again."
     );

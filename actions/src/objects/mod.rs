@@ -29,6 +29,6 @@ pub(crate) use pods::{
     quantity, requests, service_accounts, text,
 };
 pub(crate) use redact::redact;
-pub(crate) use revisions::{PodRevision, canonical, revisions};
+pub(crate) use revisions::{PodRevision, canonical, revision_number, revisions};
 pub(crate) use secrets::Secrets;
 pub(crate) use selector::{Requirement, Selector};

@@ -16,17 +16,37 @@ const MAX_REVISIONS: u32 = 500;
 #[derive(Clone)]
 pub struct PodRevision {
     pub number: u64,
+    /// A revision gets a new number when its workload returns to it. These are its earlier numbers,
+    /// oldest first. Kubernetes records them only for Deployments.
+    pub earlier: Vec<u64>,
     pub template: Value,
     /// The annotation `kubernetes.io/change-cause`, or an empty text.
     pub cause: String,
     /// How many pods run this revision now. Always 0 except for Deployments.
     pub pods: u32,
     pub made: Timestamp,
-    /// The first number that Kubernetes gave this revision.
-    /// A revision gets a new number when its Deployment returns to it.
-    pub first: u64,
-    /// How often the workload has changed to this revision. Kubernetes counts only for Deployments.
-    pub uses: usize,
+}
+
+impl PodRevision {
+    /// Returns all numbers that the revision has had, oldest first.
+    pub fn numbers(&self) -> impl Iterator<Item = u64> {
+        self.earlier.iter().copied().chain([self.number])
+    }
+
+    /// Returns the first number that Kubernetes gave this revision.
+    pub fn first(&self) -> u64 {
+        self.earlier.first().copied().unwrap_or(self.number)
+    }
+
+    /// Returns a key that sorts revisions by their creation, also within one second.
+    pub fn age(&self) -> (Timestamp, u64) {
+        (self.made, self.first())
+    }
+}
+
+/// Returns the current revision number of a Deployment or a ReplicaSet.
+pub fn revision_number(object: &Value) -> Option<u64> {
+    object["metadata"]["annotations"]["deployment.kubernetes.io/revision"].as_str()?.parse().ok()
 }
 
 /// Returns the revisions of a workload, oldest first.
@@ -41,17 +61,12 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
         .iter()
         .filter(|object| controller(object).is_some_and(|owner| owner["uid"] == workload["metadata"]["uid"]))
         .filter_map(|object| {
-            let number: u64 = if is_deployment {
-                object["metadata"]["annotations"]["deployment.kubernetes.io/revision"]
-                    .as_str()?
-                    .parse()
-                    .ok()?
-            } else {
-                object["revision"].as_u64()?
-            };
-            let earlier = object["metadata"]["annotations"][EARLIER_NUMBERS].as_str();
+            let number =
+                if is_deployment { revision_number(object)? } else { object["revision"].as_u64()? };
+            let earlier = object["metadata"]["annotations"][EARLIER_NUMBERS].as_str().unwrap_or_default();
             Some(PodRevision {
                 number,
+                earlier: earlier.split(',').filter_map(|number| number.parse().ok()).collect(),
                 template: canonical(if is_deployment {
                     &object["spec"]["template"]
                 } else {
@@ -60,8 +75,6 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
                 cause: text(object, "/metadata/annotations/kubernetes.io~1change-cause"),
                 pods: object["status"]["replicas"].as_u64().unwrap_or(0) as u32,
                 made: text(object, "/metadata/creationTimestamp").parse().unwrap_or_default(),
-                first: earlier.and_then(|numbers| numbers.split(',').next()?.parse().ok()).unwrap_or(number),
-                uses: 1 + earlier.map_or(0, |numbers| numbers.split(',').count()),
             })
         })
         .collect();

@@ -5,6 +5,7 @@
 use super::types::Who;
 use super::vocabulary::{ChangeVariables, ONLY_FOR_CHANGES, VARIABLES, Variables, WEEKDAYS};
 use crate::catalogue::catalogue;
+use crate::cluster::{by_word, short_kind};
 use crate::shorten::cut;
 use crate::similar::nearest;
 use cel::common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, SelectExpr, SourceInfo, operators};
@@ -302,7 +303,7 @@ impl<'a> ConditionChecker<'a> {
         Ok(())
     }
 
-    /// Fails if `target.kind` is compared with a misspelt kind.
+    /// Fails if `target.kind` is compared with a misspelt kind, a short name or an API group.
     /// Unknown kinds are allowed, because manifests can contain objects of any kind.
     fn kind(&self, value: &IdedExpr) -> Result<()> {
         let Expr::Literal(LiteralValue::String(text)) = &value.expr else { return Ok(()) };
@@ -310,12 +311,16 @@ impl<'a> ConditionChecker<'a> {
         let known = target_kinds();
         let is_near =
             |kind: &&&str| kind.eq_ignore_ascii_case(text) || strsim::damerau_levenshtein(kind, text) == 1;
-        match known.iter().find(is_near) {
-            Some(kind) if !known.contains(text) => {
-                Err(self.fault(value, format!("target.kind is never '{text}'; did you mean '{kind}'?")))
-            }
-            _ => Ok(()),
+        // `Quota` can be a custom kind, but `quota` is the short name of ResourceQuota.
+        let meant = if text.contains('.') || text.starts_with(char::is_lowercase) && by_word(text).is_some() {
+            short_kind(text)
+        } else {
+            known.iter().find(is_near).map_or(text, |kind| *kind).to_string()
+        };
+        if meant == text || known.contains(text) {
+            return Ok(());
         }
+        Err(self.fault(value, format!("target.kind is never '{text}'; did you mean '{meant}'?")))
     }
 
     fn fault(&self, node: &IdedExpr, message: impl Into<String>) -> ConditionError {

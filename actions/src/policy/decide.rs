@@ -4,7 +4,7 @@
 //! If a condition cannot be evaluated, the stricter outcome applies.
 //! A freeze, a cap or a refusing rule then counts as matching.
 //! A rule that allows then does not match.
-//! A rule that asks for approval then applies in addition to the first matching rule.
+//! A rule that asks for approval or a reason then applies in addition to the first matching rule.
 
 use super::compiled::{Policy, is_internal};
 use super::evaluate::Evaluation;
@@ -28,7 +28,7 @@ impl Policy {
     }
 
     /// Returns a refusal if the policy refuses the request with every possible plan.
-    /// The gate checks this first. So it never reads a cluster for people who may not change it.
+    /// The gate checks this first. So it reads no objects for people who may not change them.
     ///
     /// Only `plan` is unknown at this point.
     /// A CEL condition that uses `plan` has no result, unless its other parts decide.
@@ -298,7 +298,7 @@ impl Policy {
     }
 
     /// Returns the first matching rule, and the uncertain rules above it.
-    /// A rule is uncertain if it asks for approval and its condition cannot be evaluated.
+    /// An uncertain rule asks for approval or a reason, and its condition cannot be evaluated.
     /// If a person must approve, ignores rules that allow without approval.
     pub(super) fn first_match(
         &self,
@@ -322,9 +322,9 @@ impl Policy {
                 Then::Refuse { .. } | Then::PullRequest => {
                     evaluation.restricts(rule.when.as_ref(), &subject, "matched")
                 }
-                Then::Allow => evaluation.permits(rule.when.as_ref(), &subject),
-                Then::Approve(_) => {
-                    let matches = evaluation.needs_approval(rule.when.as_ref(), &subject);
+                Then::Allow if !rule.needs_why => evaluation.permits(rule.when.as_ref(), &subject),
+                Then::Allow | Then::Approve(_) => {
+                    let matches = evaluation.demands(rule.when.as_ref(), &subject);
                     if matches.is_none() {
                         uncertain.push(rule);
                     }

@@ -52,8 +52,9 @@ impl<'v> Evaluation<'v> {
         self.holds(when, subject, "matched", "skipped").unwrap_or(false)
     }
 
-    /// Evaluates the condition of a rule that asks for approval. Returns `None` after an error.
-    pub fn needs_approval(&mut self, when: Option<&Condition>, subject: &str) -> Option<bool> {
+    /// Evaluates the condition of a rule that asks for approval or a reason.
+    /// Returns `None` after an error.
+    pub fn demands(&mut self, when: Option<&Condition>, subject: &str) -> Option<bool> {
         self.holds(when, subject, "matched", "applies unless a later rule is stricter")
     }
 

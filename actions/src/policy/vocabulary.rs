@@ -81,22 +81,32 @@ pub(super) struct ChangeVariables<'v> {
 }
 
 impl<'v> ChangeVariables<'v> {
-    /// Returns the variable `params`. For `scale -3`, `replicas` is the resulting number, because a
-    /// rule such as `params.replicas == 0` must not depend on how people write the change.
-    /// Returns `None` while this number is unknown.
+    /// Returns the variable `params`. A rule must not depend on how people write a change.
+    /// So for `scale -3`, `replicas` is the resulting number, and `run-on` has a plain `command`.
+    /// Returns `None` while the number is unknown.
     fn parameters(&self, action: &str) -> Option<Boxed<'v>> {
         let change = self.parameters["replicas"].as_str().and_then(|change| change.parse::<i64>().ok());
-        let Some(change) = change.filter(|_| action == "scale") else {
-            return Some(json(self.parameters, 0));
+        let replaced = match (action, change, self.parameters["command"].as_str()) {
+            ("scale", Some(change), _) => {
+                let blast = &self.plan?.blast;
+                ("replicas", number(i64::from(blast.of) + change.signum() * i64::from(blast.pods)))
+            }
+            ("run-on", _, Some(command)) => ("command", owned(plain_command(command)?)),
+            _ => return Some(json(self.parameters, 0)),
         };
-        let blast = &self.plan?.blast;
-        let replicas = i64::from(blast.of) + change.signum() * i64::from(blast.pods);
-        let fields = self.parameters.as_object()?.iter().map(|(name, value)| match name.as_str() {
-            "replicas" => ("replicas", number(replicas)),
-            name => (name, json(value, 1)),
-        });
-        Some(record(fields))
+        let fields = self.parameters.as_object()?.iter().map(|(name, value)| (name.as_str(), json(value, 1)));
+        // Of two fields with the same name, the last one counts.
+        Some(record(fields.chain([replaced])))
     }
+}
+
+/// Returns a command with single spaces, and without needless quotes: `df -h` for `d"f"  '-h'`.
+fn plain_command(command: &str) -> Option<String> {
+    let plain = |word: String| {
+        let needs_quotes = word.is_empty() || word.contains([' ', '\'', '"', '\\']);
+        if needs_quotes { shell_words::quote(&word).into_owned() } else { word }
+    };
+    Some(shell_words::split(command).ok()?.into_iter().map(plain).collect::<Vec<_>>().join(" "))
 }
 
 impl<'v> Variables<'v> {

@@ -2,7 +2,7 @@
 
 use super::{Accepts, Declared, Runbook, plan, rights};
 use crate::catalogue::{Action, Definition, Kind, Parameter, PlanContext, PlanError, Targets, quote};
-use crate::cluster::{RbacResource, Right, Verb, by_word};
+use crate::cluster::{RbacResource, Right, Verb, by_word, short_kind};
 use crate::objects::Named;
 use crate::secret::{hide, is_no_secret, is_secret_field};
 use futures::future::BoxFuture;
@@ -125,17 +125,6 @@ impl Declared {
             default: self.default.as_deref().map(text),
             ..Parameter::option(text(&self.option()), kind, text(&self.help))
         }
-    }
-}
-
-/// Returns the short kind for requests, cards and policies, such as `KafkaNodePool`.
-/// Keeps the API group if a built-in kind has the same name.
-fn short_kind(kind: &str) -> String {
-    let (name, group) = kind.split_once('.').unwrap_or((kind, ""));
-    match by_word(name) {
-        Some(known) if known.group() == group || group.is_empty() => known.kind.into(),
-        Some(_) => kind.into(),
-        None => name.into(),
     }
 }
 

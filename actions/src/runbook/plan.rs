@@ -137,6 +137,11 @@ impl Planner<'_> {
     /// Returns the target, with its uid if it is a single object.
     async fn target(&mut self) -> Result<Target> {
         let (asked, cluster) = (self.scope.context.target, self.scope.context.cluster);
+        // Otherwise a selector would find objects in all namespaces.
+        if asked.namespace.is_none() && cluster.kind_of(&self.runbook.kind).await?.namespaced {
+            let why = format!("add the namespace of {} {} with -n", asked.kind, asked.name);
+            return Err(PlanError::Invalid(why));
+        }
         let object =
             self.scope.named(&self.runbook.kind, asked.name.clone(), asked.namespace.clone()).await?;
         let asked = Target { namespace: object.namespace.clone(), ..asked.clone() };

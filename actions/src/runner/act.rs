@@ -90,8 +90,11 @@ impl Attempt<'_> {
         };
         if let Some(by) = by {
             return match plan.flow.undo != UndoWhen::Asked && can_undo {
-                true => Ok(Some(format!("cancelled by {by}"))),
-                false => Err(cancelled(self, &by)),
+                true => {
+                    let by = self.name_of(&by).await;
+                    Ok(Some(format!("cancelled by {by}")))
+                }
+                false => Err(cancelled(self, &by).await),
             };
         }
         if may_fail(&plan.flow, &self.records, index) {
@@ -122,7 +125,7 @@ impl Attempt<'_> {
             && Timestamp::now() < until
         {
             let by = self.ask_about_failure(index, asks, asked_at, until).await?;
-            return Err(cancelled(self, &by));
+            return Err(cancelled(self, &by).await);
         }
         Err(Exit::Ended(match &taken {
             StepResult::Unknown(why) => {
@@ -210,8 +213,9 @@ impl Attempt<'_> {
     }
 }
 
-fn cancelled(attempt: &Attempt<'_>, by: &ledger::Actor) -> Exit {
-    let note = messages::cancelled_between(by, attempt.plan(), &attempt.records);
+async fn cancelled(attempt: &Attempt<'_>, by: &ledger::Actor) -> Exit {
+    let by = attempt.name_of(by).await;
+    let note = messages::cancelled_between(&by, attempt.plan(), &attempt.records);
     Exit::Ended(Ended::Cancelled(note))
 }
 

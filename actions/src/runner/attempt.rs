@@ -200,15 +200,31 @@ impl<'a> Attempt<'a> {
                 VerifyOutcome::Reverted(tool) => messages::reverted(tool),
                 // These changes are undone even if somebody cancels the run.
                 VerifyOutcome::Cancelled(by) if self.is_temporary() || self.plan().fault().is_some() => {
+                    let by = self.name_of(&by).await;
                     format!("cancelled by {by}")
                 }
                 VerifyOutcome::Cancelled(by) => {
+                    let by = self.name_of(&by).await;
                     let note = messages::cancelled_in_verify(&by, self.plan(), &self.records);
                     return Ok(Exit::Ended(Ended::Cancelled(note)));
                 }
             },
         };
         Box::pin(self.undo(because)).await
+    }
+
+    /// Returns the name of the person behind an identity, or else the identity itself.
+    pub async fn name_of(&self, actor: &Actor) -> String {
+        let policy = self.runner.policy.current();
+        match Box::pin(identity::who(&policy, &self.runner.ledger, actor)).await {
+            Ok(Some(who)) => who.person.to_string(),
+            Ok(None) | Err(_) => actor.to_string(),
+        }
+    }
+
+    /// Returns the end of a run that somebody cancelled before its first change.
+    pub async fn cancelled_before(&self, by: &Actor) -> Exit {
+        Exit::Ended(Ended::Cancelled(messages::cancelled_before(&self.name_of(by).await)))
     }
 
     /// Returns true if the changes are temporary, so that the run undoes them at the end.

@@ -7,7 +7,7 @@ use crate::runner::attempt::{Attempt, StepResult, is_transient};
 use crate::runner::hold::{Pace, Result};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use ledger::ObjectRef;
+use ledger::{ObjectRef, Step, StepState};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,6 +15,8 @@ use std::time::Duration;
 /// Maximum number of evictions at the same time.
 /// The API server makes sure that all together respect the disruption budgets.
 const AT_ONCE: usize = 8;
+/// Maximum number of pending pods to read after a drain.
+const MAX_PENDING: u32 = 5_000;
 
 impl Attempt<'_> {
     /// Drains nodes.
@@ -62,6 +64,33 @@ impl Attempt<'_> {
             }
             self.hold.pause(pace.next()).await?;
         }
+    }
+
+    /// Counts the pods that were created since this run began to drain, and that fit on no node.
+    /// Returns no names, because some readers of the request may not see the pods' namespaces (G13).
+    pub async fn pending_after_drain(&self) -> Option<String> {
+        let drains = self.records.iter().filter(|record| {
+            record.state == StepState::Done
+                && matches!(self.plan().step(record.phase, record.index), Some(Step::Drain { .. }))
+        });
+        // Creation times have a resolution of one second.
+        let began = drains.map(|record| record.intended_at.as_second()).min()?;
+        let listed =
+            self.cluster.list("v1", "Pod", None, None, Some("status.phase=Pending"), MAX_PENDING).await;
+        let Ok(pods) = listed else { return Some("the new pods, which Petrel could not read".into()) };
+        let pending = pods.iter().filter(|pod| {
+            let created = text(pod, "/metadata/creationTimestamp").parse::<Timestamp>();
+            created.is_ok_and(|at| at.as_second() >= began)
+                && items(&pod["status"]["conditions"]).any(|one| one["reason"] == "Unschedulable")
+        });
+        let pending = match pending.count() {
+            0 => return None,
+            1 => "1 new pod in the cluster, which is Pending because no node can take it".to_string(),
+            count => {
+                format!("{count} new pods in the cluster, which are Pending because no node can take them")
+            }
+        };
+        Some(format!("{pending}. Add a node, or uncordon one"))
     }
 }
 

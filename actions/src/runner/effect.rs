@@ -8,7 +8,7 @@
 //! The plan fixes the names of created objects and the uids of deleted ones.
 
 use crate::json::items;
-use crate::objects::{STEP_ANNOTATION, quantity};
+use crate::objects::{STEP_ANNOTATION, quantity, revision_number};
 use jiff::Timestamp;
 use ledger::{PatchKind, Phase, Request, Step};
 use serde::{Deserialize, Serialize};
@@ -40,6 +40,9 @@ pub(super) struct Intent {
     /// A hash of the spec, for kinds without a generation (autoscalers).
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub spec: Option<String>,
+    /// The revision number of a Deployment. `rollback` uses it to recognise undone changes.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub revision: Option<u64>,
     /// True if the object has no annotations. A JSON patch must then add them before the key.
     #[serde(skip_serializing_if = "std::ops::Not::not", default)]
     pub is_bare: bool,
@@ -56,6 +59,7 @@ impl Intent {
             resource_version: text("/metadata/resourceVersion"),
             generation: seen.and_then(generation),
             spec: seen.and_then(spec),
+            revision: seen.and_then(revision_number),
             is_bare: seen.is_some_and(|seen| !seen["metadata"]["annotations"].is_object()),
         }
     }

@@ -71,6 +71,7 @@ fn the_object_that_is_read_back_shows_whether_the_change_happened() {
         resource_version: Some("10".into()),
         generation: Some(3),
         spec: None,
+        revision: None,
         is_bare: false,
     };
     let no_generation = Intent { generation: None, ..intent.clone() };

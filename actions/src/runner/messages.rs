@@ -2,7 +2,7 @@
 
 use crate::objects::{STEP_ANNOTATION, masked};
 use crate::words;
-use ledger::{Actor, GivenChoice, ObjectRef, Phase, Plan, Step, StepRecord, StepState, Target};
+use ledger::{GivenChoice, ObjectRef, Phase, Plan, Step, StepRecord, StepState, Target};
 
 /// The reason to undo a temporary change at its planned end.
 pub(super) const TIME_IS_OVER: &str = "the time of the temporary change is over";
@@ -127,16 +127,16 @@ pub(super) fn reverted(tool: &str) -> String {
     format!("{tool} reverted this change. To keep it, make it in the manifests, too")
 }
 
-pub(super) fn cancelled_before(by: &Actor) -> String {
+pub(super) fn cancelled_before(by: &str) -> String {
     format!("nothing was done: cancelled by {by}")
 }
 
-pub(super) fn cancelled_between(by: &Actor, plan: &Plan, records: &[StepRecord]) -> String {
+pub(super) fn cancelled_between(by: &str, plan: &Plan, records: &[StepRecord]) -> String {
     let so_far = so_far(plan, records);
     format!("cancelled by {by}: {so_far}. {}", put_back(plan, records))
 }
 
-pub(super) fn cancelled_in_verify(by: &Actor, plan: &Plan, records: &[StepRecord]) -> String {
+pub(super) fn cancelled_in_verify(by: &str, plan: &Plan, records: &[StepRecord]) -> String {
     let all = so_far(plan, records);
     format!(
         "cancelled by {by}: {all}; verification was stopped, so the change is not verified. {}",
@@ -213,6 +213,12 @@ pub(super) fn not_undone(plan: &Plan, records: &[StepRecord], because: &str, rea
     };
     let so_far = so_far(plan, records);
     format!("{because}. {so_far}. Not undone: {reasons}. {}", put_back(plan, records))
+}
+
+/// Returns the message for a run whose objects were deleted. `because` comes last, because cards
+/// warn that a change may still be in effect if its message starts with a failed verification.
+pub(super) fn gone(because: &str, reasons: &[String]) -> String {
+    format!("{}, so there is nothing to undo ({})", reasons.join("; "), because.trim_end_matches('.'))
 }
 
 /// Returns the message for a failed undo, or `None` if the results of all changes are known.

@@ -43,7 +43,7 @@ impl Attempt<'_> {
             let now = Timestamp::now();
             let never = |why: &str, next| Exit::Ended(Ended::Failed(messages::nothing_done(why, next)));
             if let Some(by) = self.hold.cancelled() {
-                return Err(Exit::Ended(Ended::Cancelled(messages::cancelled_before(&by))));
+                return Err(self.cancelled_before(&by).await);
             }
             if now >= self.claim.start_by {
                 return Err(never(messages::EXPIRED, messages::REQUEST_AGAIN));
@@ -96,7 +96,7 @@ impl Attempt<'_> {
     pub async fn before_result(&self) -> Result<()> {
         let now = Timestamp::now();
         if let Some(by) = self.hold.cancelled() {
-            return Err(Exit::Ended(Ended::Cancelled(messages::cancelled_before(&by))));
+            return Err(self.cancelled_before(&by).await);
         }
         if now >= self.claim.start_by {
             return Err(Exit::Ended(Ended::Failed(messages::nothing_done(
@@ -230,7 +230,7 @@ impl Attempt<'_> {
             match outcome {
                 Replanned::Stored(_) => return Ok(Exit::Replanned),
                 Replanned::Cancelled(by) => {
-                    return Ok(Exit::Ended(Ended::Cancelled(messages::cancelled_before(&by))));
+                    return Ok(self.cancelled_before(&by).await);
                 }
                 // Other requests have reached the limit since the counts were read.
                 // Store a refusal, because no limit applies to refused plans.

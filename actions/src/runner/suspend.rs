@@ -109,9 +109,8 @@ impl Attempt<'_> {
     }
 
     async fn succeeded(&self) -> Ended {
-        match Box::pin(self.left_out()).await {
-            Some(what) => Ended::SucceededExcept(what),
-            None => Ended::Succeeded,
-        }
+        let parts = [Box::pin(self.left_out()).await, Box::pin(self.pending_after_drain()).await];
+        let parts: Vec<String> = parts.into_iter().flatten().collect();
+        if parts.is_empty() { Ended::Succeeded } else { Ended::SucceededExcept(parts.join(", and ")) }
     }
 }

@@ -12,7 +12,7 @@ use crate::runner::hold::{Exit, Result};
 use crate::runner::{effect, messages};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Condition, Ended, ObjectRef, Phase, Step, StepRecord, StepState};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// How long to wait until a resumed GitOps tool has synced.
 const SYNCS_WITHIN: SignedDuration = SignedDuration::from_secs(60);
@@ -24,6 +24,8 @@ enum Now {
     /// The object is as this run's last step left it.
     Unchanged(Value),
     Missing,
+    /// Somebody else has already done what the undo step does.
+    Restored,
     /// This run has not changed the object.
     Untouched,
     /// The object must not be restored, for this reason.
@@ -38,6 +40,8 @@ pub(super) enum Undone {
     Done,
     /// There is nothing to restore, for this reason.
     Needless(String),
+    /// There is nothing to restore, because the object no longer exists.
+    Gone,
     Refused(String),
     /// The cluster did not answer, or did not accept the undo step.
     Failed(String),
@@ -66,6 +70,7 @@ impl Attempt<'_> {
         let is_merged = self.is_temporary() && self.hold.write(|| ledger.is_merged(request)).await?;
         let mut begun = self.claim.run.phase == Phase::Undo;
         let (mut unknown, mut undecided, mut has_failed) = (None, Vec::new(), false);
+        let mut gone = Vec::new();
         for index in plan.undoable(&self.records) {
             let step = &plan.undo[index];
             if is_merged && step.object().is_some() {
@@ -75,6 +80,10 @@ impl Attempt<'_> {
             match Box::pin(self.undo_one(index as u32, step, &because, &mut begun)).await? {
                 Undone::Done => done.push(step.clone()),
                 Undone::Needless(why) => needless.push(why),
+                Undone::Gone => {
+                    gone.extend(step.object());
+                    needless.push(format!("{} no longer exists", name(step)));
+                }
                 Undone::Refused(why) => refused.push(why),
                 Undone::Failed(why) => {
                     has_failed = true;
@@ -99,6 +108,9 @@ impl Attempt<'_> {
         {
             return Ok(Exit::Ended(Ended::Unknown(note)));
         }
+        if refused.is_empty() && done.is_empty() && !on_time && self.has_only_patched(&gone) {
+            return Ok(Exit::Ended(Ended::Failed(messages::gone(&because, &needless))));
+        }
         if !refused.is_empty() || done.is_empty() && !on_time {
             let reasons = if refused.is_empty() { needless } else { refused };
             let note = match done.len() {
@@ -118,7 +130,9 @@ impl Attempt<'_> {
         let rollout = match self.watch(&rollouts(&done), until, may_cancel).await? {
             VerifyOutcome::Fails(trouble) | VerifyOutcome::Unknown(trouble) => Some(trouble),
             VerifyOutcome::Reverted(tool) => Some(format!("{tool} has overwritten the undo")),
-            VerifyOutcome::Cancelled(by) => Some(format!("{by} stopped the check of the rollout")),
+            VerifyOutcome::Cancelled(by) => {
+                Some(self.name_of(&by).await + " stopped the check of the rollout")
+            }
             VerifyOutcome::Holds => None,
         };
         Ok(Exit::Ended(match rollout {
@@ -179,7 +193,8 @@ impl Attempt<'_> {
                         {
                             Undone::Done
                         }
-                        Now::Missing => Undone::Needless(format!("{} no longer exists", name(step))),
+                        Now::Missing => Undone::Gone,
+                        Now::Restored => Undone::Done,
                         Now::Untouched => {
                             Undone::Needless(format!("{} was not changed by this run", name(step)))
                         }
@@ -200,6 +215,17 @@ impl Attempt<'_> {
             StepResult::Failed(why) => Undone::Failed(why),
             taken => taken.failure_reason().map_or(Undone::Done, Undone::Refused),
         })
+    }
+
+    /// Returns true if each change of this run was a patch of one of these objects.
+    fn has_only_patched(&self, objects: &[&ObjectRef]) -> bool {
+        let taken =
+            self.records.iter().filter(|one| matches!(one.state, StepState::Done | StepState::Unknown));
+        let mut changes = taken.map(|record| self.step_of(record)).filter(|step| step.is_change());
+        !objects.is_empty()
+            && changes.all(|step| {
+                matches!(step, Step::Patch { object, .. } if objects.iter().any(|one| one.is_same(object)))
+            })
     }
 
     /// Returns true if this run is a drill, and another request is running on its target.
@@ -241,15 +267,23 @@ impl Attempt<'_> {
                 Holding::Waiting(_) | Holding::Inconclusive(_) => Now::Unchanged(seen),
             });
         }
+        // Somebody has uncordoned the node, which is also a way to stop a drain.
+        if matches!(step, Step::Patch { body, .. } if *body == json!({"spec": {"unschedulable": null}}))
+            && seen["spec"]["unschedulable"] != true
+        {
+            return Ok(Now::Restored);
+        }
         // A temporary change can last for hours, so others may have changed other fields.
         // Compare only the values that Petrel wrote.
         let newest = self.touches(object).next().map(|record| self.step_of(record));
-        if self.is_temporary() && object.uid.as_deref().is_none_or(|uid| effect::uid(&seen) == Some(uid)) {
-            if newest.is_some_and(|wrote| effect::has_values(wrote, &seen)) {
-                return Ok(Now::Unchanged(seen));
-            }
-            if effect::has_values(step, &seen) {
-                return Ok(Now::Untouched);
+        if self.is_temporary() {
+            let is_same = object.uid.as_deref().is_none_or(|uid| effect::uid(&seen) == Some(uid));
+            match (is_same, newest.is_some_and(|wrote| effect::has_values(wrote, &seen))) {
+                (true, true) => return Ok(Now::Unchanged(seen)),
+                (true, false) if effect::has_values(step, &seen) => return Ok(Now::Untouched),
+                // The object was deleted, and a new one of the same name does not have the change.
+                (false, false) if effect::has_values(step, &seen) => return Ok(Now::Missing),
+                _ => {}
             }
         }
         Ok(match self.is_as_left(step, object, &seen) {

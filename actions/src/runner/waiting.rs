@@ -6,7 +6,6 @@ use crate::gate::start;
 use crate::policy::Policy;
 use crate::runner::attempt::Attempt;
 use crate::runner::hold::{Exit, Result};
-use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Ended, LedgerError, LimitReached, Request, Run, RunWait, Start, Ticker, Wait, approval_ends};
 use std::sync::Arc;
@@ -50,7 +49,7 @@ impl Attempt<'_> {
             // The run has already started with waits or approvals, so it keeps its target locked.
             self.pause(self.until_it_may_start(wait, now)).await?
         };
-        Err(Exit::Ended(Ended::Cancelled(messages::cancelled_before(&by))))
+        Err(self.cancelled_before(&by).await)
     }
 
     fn until_it_may_start(&self, wait: Wait, now: Timestamp) -> RunWait {

@@ -74,7 +74,7 @@ impl ProblemKind {
 
     /// Returns true if only warnings (`Event` objects) show this problem, not an object's status.
     /// Kubernetes repeats such a warning while the problem lasts, and never reports its end.
-    pub(super) fn is_only_in_warnings(self) -> bool {
+    pub fn is_only_in_warnings(self) -> bool {
         use ProblemKind::{Evicted, FailedCreate, FailedCreatePodSandBox, FailedMount};
         matches!(self, FailedCreate | FailedMount | FailedCreatePodSandBox | Evicted)
     }

@@ -41,6 +41,8 @@ async fn a_rollback_of_a_stuck_rollout_does_not_count_the_pods_that_stay() {
     environment.release("Deployment", "checkout", "registry.example/checkout:nope").await;
     let plan = environment.plan("rollback deploy/checkout").await.unwrap();
     assert_eq!((plan.blast.pods, plan.blast.of, plan.risk), (1, 4, ledger::Risk::High));
+    let notes = plan.blast.notes;
+    assert!(notes.iter().any(|note| note.contains("has 4 pods instead of 3")), "{notes:?}");
 }
 
 #[tokio::test]

@@ -89,6 +89,7 @@ async fn a_write_without_an_answer_has_an_unknown_outcome() {
     let change = json!({"spec": {"replicas": 5}});
     let error = environment.cluster.patch(&checkout(), PatchKind::Merge, &change, false).await.unwrap_err();
     assert!(matches!(error, ClusterError::Unreachable { .. }), "{error}");
+    assert!(error.to_string().contains(": the connection was lost. Check the API server"), "{error}");
     assert_eq!(environment.object("Deployment", "checkout")["spec"]["replicas"], 5);
     assert_eq!(
         environment.practice.audit().iter().filter(|call| call.took_effect()).count(),

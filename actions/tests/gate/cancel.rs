@@ -15,7 +15,7 @@ async fn only_the_requester_and_possible_approvers_can_cancel() {
         }
         let cancelled = env.cancel(request.id, actor, Some("not now")).await.unwrap();
         assert_eq!(cancelled.state, RequestState::Cancelled);
-        assert!(cancelled.note.unwrap().contains("not now"));
+        assert_eq!(cancelled.note.unwrap(), format!("cancelled by {}: not now", &actor["console:".len()..]));
         // A second cancellation is too late.
         let again = env.cancel(request.id, actor, None).await;
         assert!(matches!(again, Err(Refusal::TooLate { .. })), "{again:?}");
@@ -40,6 +40,30 @@ async fn without_approval_everybody_who_may_make_the_request_can_cancel_it() {
     assert!(matches!(lead, Err(Refusal::Policy { .. })), "{lead:?}");
     let colleague = env.cancel(request.id, "console:bob", None).await;
     assert_eq!(colleague.unwrap().state, RequestState::Cancelled);
+}
+
+#[tokio::test]
+async fn a_person_who_would_need_approval_cannot_cancel_an_allowed_request() {
+    let rules = r#"
+[[rule]]
+name = "ann alone"
+action = "restart"
+when = 'actor.person == "ann"'
+decide = "allow"
+
+[[rule]]
+name = "others need sre"
+action = "restart"
+decide = "approve"
+votes = 1
+from = ["sre"]
+"#;
+    let env = Environment::new("cancelneeds", rules).await;
+    let request = env.request(ask("console:ann", "restart", "checkout", json!({}))).await;
+    let developer = env.cancel(request.id, "console:joe", None).await;
+    assert!(matches!(developer, Err(Refusal::Policy { .. })), "{developer:?}");
+    let approver = env.cancel(request.id, "console:bob", None).await;
+    assert_eq!(approver.unwrap().state, RequestState::Cancelled);
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use crate::runbook::write::{at, call, define, runbook, set, text, value};
 use actions::catalogue::load_runbooks;
 use actions::gate::{Explanation, Submitted};
 use actions::runbook::{Runbook, Statement};
-use ledger::{Decision, Refusal, Related, RequestState, Verdict};
+use ledger::{Decision, Refusal, Related, RequestState, Target, Verdict};
 use serde_json::json;
 use std::sync::{
     Arc,
@@ -130,6 +130,45 @@ async fn the_namespace_of_a_node_is_ignored() {
     the_ask.target.kind = "Node".to_string();
     let answer = env.gate.submit(the_ask, &Related::Nothing, env.now).await.unwrap();
     assert!(matches!(answer, Submitted::Refused(_)), "{answer:?}");
+}
+
+#[tokio::test]
+async fn only_a_custom_kind_with_a_namespace_needs_one() {
+    let close = |name: &str, kind: &str| Runbook {
+        many: kind == "Queue.example.org",
+        ..runbook(name, kind, vec![set("it.spec.size", value(0))])
+    };
+    load_runbooks(vec![
+        close("close-fleet", "Fleet.example.org").load(),
+        close("close-queues", "Queue.example.org").load(),
+    ]);
+    let rule = r#"
+[[rule]]
+name = "outside of namespaces"
+action = "*"
+when = 'target.namespace == "" && actor.person == "joe"'
+decide = "allow"
+"#;
+    let env = Environment::new("customscope", rule).await;
+    let mut fleets = practice::definition("example.org/v1", "Fleet");
+    fleets["spec"]["scope"] = json!("Cluster");
+    env.practice.apply(fleets);
+    env.practice.apply(practice::definition("example.org/v1", "Queue"));
+    env.practice.settled().await;
+    env.practice.apply(json!({"apiVersion": "example.org/v1", "kind": "Fleet",
+        "metadata": {"name": "spot"}, "spec": {"size": 3}}));
+
+    let mut fleet = ask("console:joe", "close-fleet", "spot", json!({}));
+    fleet.target = Target::new("lab", Some("shop"), "Fleet", "spot");
+    let request = env.request(fleet).await;
+    assert_eq!((request.state, &request.ask.target.namespace), (RequestState::Approved, &None));
+
+    for actor in ["console:joe", "console:ann"] {
+        let mut queues = ask(actor, "close-queues", "all", json!({}));
+        queues.target = Target::new("lab", None, "Queue", "team=data");
+        let answer = env.gate.submit(queues, &Related::Nothing, env.now).await.unwrap();
+        assert_eq!(answer, Submitted::NoPlan("add the namespace of Queue team=data with -n".into()));
+    }
 }
 
 #[tokio::test]

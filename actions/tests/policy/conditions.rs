@@ -112,6 +112,36 @@ fn an_approval_for_one_object_is_also_needed_for_a_list() {
 }
 
 #[test]
+fn a_reason_for_one_object_is_also_needed_for_a_list() {
+    let policy = policy(
+        "[[rule]]\nname = \"why\"\naction = \"*\"\ndecide = \"allow\"\nneeds_why = true\n\
+         when = 'target.name == \"n1\"'\n\
+         [[rule]]\nname = \"rest\"\naction = \"*\"\ndecide = \"allow\"",
+    );
+    let mut case = Case::new("console:ann", "drain");
+    case.ask.target = Target::new("lab", None, "Node", "n1,n2");
+    assert_eq!(case.short(&policy), "refuse by why");
+    assert_eq!(case.why("repair").short(&policy), "allow by rest");
+}
+
+#[test]
+fn quotes_and_spaces_do_not_hide_a_command_from_a_rule() {
+    let policy = policy(
+        "[[rule]]\nname = \"stop\"\naction = \"run-on\"\ndecide = \"refuse\"\n\
+         when = 'params.command.startsWith(\"systemctl stop \")'\n\
+         [[rule]]\nname = \"rest\"\naction = \"*\"\ndecide = \"allow\"",
+    );
+    for (command, decision) in [
+        (" systemctl  stop kubelet", "refuse by stop"),
+        ("'systemctl' st\"o\"p kubelet", "refuse by stop"),
+        ("systemctl 'stop kubelet'", "allow by rest"),
+    ] {
+        let case = Case::new("console:ann", "run-on").params(json!({ "command": command }));
+        assert_eq!(case.short(&policy), decision, "{command}");
+    }
+}
+
+#[test]
 fn a_rule_about_a_namespace_also_protects_the_namespace_itself() {
     let policy = policy(
         "[[rule]]\nname = \"closed\"\naction = \"*\"\ndecide = \"refuse\"\nwhen = 'target.namespace == \"payroll\"'\n\

@@ -162,6 +162,8 @@ fn conditions_that_could_never_match_are_refused_with_their_position() {
         "plan.risk in ['low', 'middle']",
         "time.weekday == 'Friday'",
         "target.kind == 'deployment'",
+        "target.kind == 'secrets'",
+        "target.kind == 'NodePool.karpenter.sh'",
         "'sra' in actor.groups",
         "actor.person == 'anne'",
         "action == 'scael'",
@@ -210,6 +212,7 @@ fn valid_conditions_are_accepted() {
         "target.namespace.matches('^(kube-|istio-)') ? plan.risk == 'low' : true",
         "action in ['restart', 'rollback'] && !target.busy",
         "target.kind in ['Node', 'Namespace', 'Deployment', 'ServiceMonitor']",
+        "target.kind in ['Quota', 'Service.serving.knative.dev']",
         "int(params.replicas) > 3 && string(plan.pods) != '0'",
     ] {
         let text = format!(

@@ -165,6 +165,26 @@ async fn a_rollback_skips_an_undone_attempt_also_after_later_changes() {
 }
 
 #[tokio::test]
+async fn a_rollback_returns_to_a_release_from_the_time_of_a_temporary_change_without_that_change() {
+    let env = Environment::new("runner_release_meanwhile").await;
+    env.deployment("checkout", 1).await;
+    let _runner = env.runner("w1").await;
+    let run = async |line: &str| env.ends(env.ask(line).await, RequestState::Succeeded).await;
+    let temporary = env.ask("set-resources deploy/checkout --limits cpu=7 --for 1h").await;
+    super::steps::paused(&env, temporary).await;
+    run("set-image deploy/checkout app=shop/app:2").await;
+    run("set-image deploy/checkout app=shop/app:3").await;
+    env.cancel(temporary).await;
+    env.ends(temporary, RequestState::Succeeded).await;
+    run("rollback deploy/checkout").await;
+    assert_eq!(env.image("checkout"), "shop/app:2");
+    let deployment = env.get("Deployment", "checkout").expect("the Deployment");
+    assert_ne!(deployment["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["cpu"], "7");
+    let again = env.planned("rollback deploy/checkout", |_| {}).await.plan;
+    assert!(again.blast.with_person.is_some(), "it would return to shop/app:3");
+}
+
+#[tokio::test]
 async fn the_second_of_two_rollbacks_does_not_return_to_the_broken_release() {
     let env = Environment::new("runner_two_rollbacks").await;
     env.deployment("checkout", 2).await;

@@ -15,7 +15,7 @@ async fn a_run_cancelled_before_its_first_step_changes_nothing() {
     env.until(id, &[RequestState::Running]).await;
     env.cancel(id).await;
     let note = env.ends(id, RequestState::Cancelled).await;
-    assert!(note.contains("nothing was done") && note.contains("console:bob"), "{note}");
+    assert!(note.contains("nothing was done") && note.contains("cancelled by bob"), "{note}");
     assert_eq!(env.keys(), Vec::<String>::new());
 }
 
@@ -63,7 +63,7 @@ async fn a_person_can_stop_the_check_after_an_undo() {
     .await;
     env.cancel(id).await;
     let note = env.ends(id, RequestState::RolledBack).await;
-    assert!(note.contains("console:bob stopped the check of the rollout"), "{note}");
+    assert!(note.contains(" bob stopped the check of the rollout"), "{note}");
 }
 
 #[tokio::test]

@@ -1,7 +1,8 @@
 //! Tests how nodes are drained.
 
 use super::environment::{CLUSTER, Environment, NAMESPACE, WEBHOOK, broken_webhook, deployment, eventually};
-use ledger::{ObjectRef, RequestState};
+use super::steps::{answer, asked};
+use ledger::{ObjectRef, RequestState, RunChoice};
 use practice::PracticeConfig;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -102,18 +103,20 @@ async fn a_drain_waits_for_the_pods_of_a_namespace_that_is_being_deleted() {
 }
 
 #[tokio::test]
-async fn a_pod_that_returns_to_the_cordoned_node_is_evicted_once() {
+async fn a_pod_that_returns_to_the_cordoned_node_is_evicted_once_and_a_pending_one_is_reported() {
     let config = PracticeConfig { name: CLUSTER.into(), nodes: 1, ..PracticeConfig::default() };
     let env = Environment::with("runner_drain_tolerant", config).await;
     let mut operator = deployment("operator", 1, "shop/operator:1");
     operator["spec"]["template"]["spec"]["tolerations"] = json!([{"operator": "Exists"}]);
     env.practice.apply(operator);
+    env.practice.apply(deployment("checkout", 1, "shop/app:1"));
     env.practice.settled().await;
     let _runner = env.runner("w1").await;
     let id = env.ask("drain node/node-1").await;
-    env.ends(id, RequestState::Succeeded).await;
+    let note = env.ends(id, RequestState::Succeeded).await;
+    assert!(note.contains("except for 1 new pod in the cluster, which is Pending"), "{note}");
     let evictions = env.effects().iter().filter(|call| call.subresource == "eviction").count();
-    assert_eq!((evictions, pods_on(&env, "node-1").await), (1, 1));
+    assert_eq!((evictions, pods_on(&env, "node-1").await), (2, 1));
 }
 
 #[tokio::test]
@@ -140,4 +143,25 @@ async fn pods_leave_a_node_one_at_a_time_if_their_budget_says_so() {
     let object = ObjectRef::new("v1", "Node", None, node);
     let found: Value = env.admin().get(&object).await.expect("the node");
     assert_eq!(found["spec"]["unschedulable"], true);
+}
+
+#[tokio::test]
+async fn the_undo_of_a_drain_succeeds_if_somebody_has_uncordoned_its_node() {
+    let config = PracticeConfig { name: CLUSTER.into(), nodes: 1, ..PracticeConfig::default() };
+    let env = Environment::with("runner_drain_undo", config).await;
+    env.deployment("checkout", 1).await;
+    env.practice.apply(json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+        "metadata": {"name": "checkout", "namespace": NAMESPACE},
+        "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "checkout"}}}}));
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("drain node/node-1").await;
+    eventually("the progress", || async { env.view(id).await.run?.progress }).await;
+    let mut node = env.practice.get("v1", "Node", None, "node-1").expect("the node");
+    node["spec"]["unschedulable"] = false.into();
+    env.practice.apply(node);
+    asked(&env, id).await;
+    answer(&env, id, "bob", RunChoice::Undo, None).await;
+    let note = env.ends(id, RequestState::RolledBack).await;
+    assert!(!note.contains("stays"), "{note}");
 }

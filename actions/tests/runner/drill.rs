@@ -94,7 +94,7 @@ async fn a_cancelled_drill_repairs_what_it_broke() {
     env.until(id, &[RequestState::Verifying]).await;
     env.cancel(id).await;
     let note = env.ends(id, RequestState::RolledBack).await;
-    assert!(note.contains("cancelled by console:bob"), "{note}");
+    assert!(note.contains("cancelled by bob"), "{note}");
     assert_eq!(template(&env), before);
 }
 

@@ -362,7 +362,7 @@ impl Environment {
 
     pub async fn cancel(&self, id: RequestId) {
         let by: Actor = "console:bob".parse().expect("an actor");
-        let outcome = self.ledger.cancel(id, &by, None, Timestamp::now()).await.expect("asked");
+        let outcome = self.ledger.cancel(id, &by, None, None, Timestamp::now()).await.expect("asked");
         assert!(matches!(outcome, Decided::Accepted(_)), "{outcome:?}");
     }
 

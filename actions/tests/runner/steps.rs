@@ -335,6 +335,19 @@ async fn a_temporary_change_is_taken_back_at_its_end_after_a_failure_and_when_it
 }
 
 #[tokio::test]
+async fn a_temporary_change_of_a_deleted_deployment_does_not_stay() {
+    let env = environment("steps_temporary_deleted").await;
+    let _runner = env.runner("w1").await;
+    let flow = Flow { undo: UndoWhen::Always, ..Flow::default() };
+    let id = ask(&env, vec![wait(has("cart", 3), 3600), wait(None, 3600)], flow).await;
+    paused(&env, id).await;
+    assert!(env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "checkout"));
+    env.cancel(id).await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.starts_with("Deployment checkout no longer exists, so there is nothing to undo"), "{note}");
+}
+
+#[tokio::test]
 async fn a_temporary_change_outlasts_a_brief_refusal_and_calls_people_after_a_long_one() {
     let env = environment("steps_temporary_refused").await;
     let _runner = env.runner("w1").await;
@@ -449,7 +462,7 @@ async fn a_run_that_somebody_stops_ends_what_it_has_begun() {
     let id = ask(&env, steps, Flow::default()).await;
     let _runner = env.runner("w1").await;
     paused(&env, id).await;
-    env.ledger.cancel(id, &"console:ann".parse().unwrap(), None, Timestamp::now()).await.unwrap();
+    env.ledger.cancel(id, &"console:ann".parse().unwrap(), None, None, Timestamp::now()).await.unwrap();
     let (state, note) = env.end(id).await;
     assert_eq!((state, all_replicas(&env)), (RequestState::Cancelled, [4, 1, 2]), "{note}");
 }

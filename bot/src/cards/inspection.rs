@@ -40,7 +40,7 @@ pub fn summary(results: &[CheckResult]) -> String {
 
 /// A card with all findings.
 pub fn everything(cluster: &str, results: &[CheckResult]) -> Card {
-    card(cluster, results, worst(results))
+    card(cluster, results, worst(results), summary(results))
 }
 
 /// A card with new and solved findings. Returns `None` if no finding is new or solved.
@@ -55,24 +55,26 @@ pub fn news(cluster: &str, results: &[CheckResult]) -> Option<Card> {
     if all.is_empty() && solved.is_empty() {
         return None;
     }
-    let mut card = card(cluster, results, all);
+    // Do not count older findings: the guard does not cover them (G13).
+    let count = |all: &[Open<'_>]| all.iter().map(|(_, objects)| objects.len()).sum::<usize>();
+    let counts = format!("{} new, {} solved", count(&all), count(&solved));
+    let mut card = card(cluster, results, all, counts);
     let line = |(group, objects): &Open<'_>| format!("{}: {}", group.advice.title, places(objects, |_| None));
     if !solved.is_empty() {
         let lines: Vec<String> = solved.iter().take(PROBLEMS).map(line).collect();
         card.fields.push(("Solved".into(), lines.join("\n")));
     }
-    let hidden = solved.iter().flat_map(|(_, objects)| objects).map(|one| access(cluster, one).into());
-    card.guard = Guard::all(hidden.chain([card.guard]));
     Some(card)
 }
 
-fn card(cluster: &str, results: &[CheckResult], all: Vec<Open<'_>>) -> Card {
+fn card(cluster: &str, results: &[CheckResult], all: Vec<Open<'_>>, counts: String) -> Card {
     let field = |(group, open): &Open<'_>| {
         let advice = &group.advice;
         let places = places(open, |one| Some(&one.detail));
         (advice.title.to_string(), format!("{places}. {} {}", advice.why, advice.fix).trim_end().into())
     };
-    let mut text: Vec<String> = Vec::new();
+    // Keep the numbers out of the title, which rooms show even if they may not read the card (G13).
+    let mut text = vec![format!("{counts}.")];
     if all.len() > PROBLEMS {
         text.push(format!("{} less severe problems are in the console.", all.len() - PROBLEMS));
     }
@@ -83,16 +85,18 @@ fn card(cluster: &str, results: &[CheckResult], all: Vec<Open<'_>>) -> Card {
         Some(_) => Tone::Neutral,
         None => Tone::Good,
     };
-    let guards = all.iter().flat_map(|(_, open)| open).map(|one| access(cluster, one).into());
+    let solved = results.iter().flat_map(|one| &one.solved).flat_map(|group| &group.objects);
+    let counted = all.iter().flat_map(|(_, open)| open.iter().copied()).chain(solved);
+    let guards = counted.map(|one| Guard::from(access(cluster, one)));
     let shown = || all.iter().take(PROBLEMS);
     let button = |(at, (group, open)): (usize, &Open<'_>)| fix(cluster, group, open.first()?, at);
     Card {
         fields: shown().map(field).collect(),
-        text: (!text.is_empty()).then(|| text.join("\n")),
+        text: Some(text.join("\n")),
         link: Some(format!("/inspections/{cluster}")),
         buttons: shown().enumerate().filter_map(button).collect(),
         guard: Guard::all(guards.chain([guard::cluster(cluster).into()])),
-        ..Card::titled(tone, format!("{cluster}: {}", summary(results)))
+        ..Card::titled(tone, format!("{cluster}: inspection results"))
     }
 }
 

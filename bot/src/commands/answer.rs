@@ -92,7 +92,7 @@ async fn answer(
     if let Some(code) = people::typed_code(text)
         && app.gate.who(actor).await?.is_none()
     {
-        return people::redeem(app, actor, code, now).await;
+        return people::redeem(app, actor, code).await;
     }
     // Log and store the command without its attached file, which only the parser needs.
     let (line, file) = attached(text);

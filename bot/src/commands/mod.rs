@@ -17,7 +17,7 @@ pub mod inspect;
 pub mod intervene;
 pub mod line;
 pub mod names;
-mod nearest;
+pub(crate) mod nearest;
 mod objectives;
 mod on_call;
 mod patterns;

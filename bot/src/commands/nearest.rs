@@ -47,21 +47,23 @@ pub async fn is_missing(app: &App, who: &Who, target: &Target, now: Timestamp) -
         && app.objects_for(who, any(), now).await.is_ok_and(|found| !found.is_empty())
 }
 
-/// Makes the suggestions of a card ask for a reason, if the policy needs one with every plan.
-pub fn with_reasons(app: &App, caller: &Caller, mut card: Card) -> Card {
+/// Whether the policy needs a reason with every plan of the command `line`, and `line` has none.
+pub fn needs_why(app: &App, caller: &Caller, line: &str) -> bool {
     let (policy, clusters) = (app.policy.current(), app.clusters_for(&caller.who, caller.now));
     let context = ParseContext { clusters: &clusters.0, hidden: &clusters.1, ..ParseContext::default() };
-    let needs_why = |line: &str| {
-        let Ok(ParsedCommand::Ask(parsed)) = parse(line, &context) else { return false };
-        let Ok(ask) = ask_from_person(&policy, caller, parsed, line) else { return false };
-        // The gate checks the caps when the person sends the command.
-        let (labels, activity) = (app.labels(&ask.target.cluster), Activity::default());
-        let (who, now) = (&caller.who, caller.now);
-        let asked = RequestFacts { who, ask: &ask, cluster_labels: &labels, activity: &activity, now };
-        policy.refuses_every_plan(asked).is_some_and(|refused| refused.decision.needs_why())
-    };
+    let Ok(ParsedCommand::Ask(parsed)) = parse(line, &context) else { return false };
+    let Ok(ask) = ask_from_person(&policy, caller, parsed, line) else { return false };
+    // The gate checks the caps when the person sends the command.
+    let (labels, activity) = (app.labels(&ask.target.cluster), Activity::default());
+    let (who, now) = (&caller.who, caller.now);
+    let asked = RequestFacts { who, ask: &ask, cluster_labels: &labels, activity: &activity, now };
+    policy.refuses_every_plan(asked).is_some_and(|refused| refused.decision.needs_why())
+}
+
+/// Makes the suggestions of a card ask for a reason, if the policy needs one with every plan.
+pub fn with_reasons(app: &App, caller: &Caller, mut card: Card) -> Card {
     for button in &mut card.buttons {
-        if !button.wants_reason && button.line.as_deref().is_some_and(needs_why) {
+        if !button.wants_reason && button.line.as_deref().is_some_and(|line| needs_why(app, caller, line)) {
             button.wants_reason = true;
             button.label.push_str(" with a reason");
         }

@@ -8,7 +8,7 @@
 //! code cannot link more, and `people unlink` removes it. When a code is used, Petrel notifies the
 //! person in every chat.
 
-use super::grammar::{OwnLine, attached};
+use super::grammar::{OwnLine, attached, bare};
 use super::reply::{Caller, CommandResult, Reply};
 use crate::app::App;
 use crate::cards::{Card, Tone, draw};
@@ -70,7 +70,7 @@ pub fn typed_code(text: &str) -> Option<&str> {
 /// Returns the command as the room may see it. Removes the link code, which anybody could use, and
 /// the attached file, which can contain secrets.
 pub fn without_code(text: &str) -> &str {
-    typed_code(text).map_or(attached(text).0, |_| "people link (code)")
+    typed_code(bare(text)).map_or(attached(text).0, |_| "people link (code)")
 }
 
 /// Whether an identity belongs to a person in a chat. Tokens and machines can neither be linked nor
@@ -80,7 +80,7 @@ fn is_in_chat(actor: &Actor) -> bool {
 }
 
 /// Links the unknown identity that has typed a code.
-pub async fn redeem(app: &App, actor: &Actor, code: &str, now: Timestamp) -> Result<Reply, LedgerError> {
+pub async fn redeem(app: &App, actor: &Actor, code: &str) -> Result<Reply, LedgerError> {
     let hash = hash(code);
     let wrong = |text: &str| {
         let text = Some(text.to_string());
@@ -89,7 +89,8 @@ pub async fn redeem(app: &App, actor: &Actor, code: &str, now: Timestamp) -> Res
     if !is_in_chat(actor) {
         return Ok(wrong("Only identities of a chat can be linked. Add this one to the policy file."));
     }
-    let offer = match app.ledger.redeem_link(&hash, actor, now).await? {
+    // Do not use the time of the message, because a replayed message would revive an expired code.
+    let offer = match app.ledger.redeem_link(&hash, actor, Timestamp::now()).await? {
         Redeemed::Linked(offer) => offer,
         Redeemed::Wrong => {
             return Ok(wrong(
@@ -226,7 +227,7 @@ async fn known(app: &App, caller: &Caller, code: &str) -> Result<Reply, LedgerEr
         return Ok(Reply::private_error(Card { text: Some(text.into()), ..Card::titled(Tone::Bad, title) }));
     }
     // The identity is already linked. After a crash, Petrel may handle the same command twice.
-    match app.ledger.redeem_link(&hash, &caller.actor, caller.now).await? {
+    match app.ledger.redeem_link(&hash, &caller.actor, Timestamp::now()).await? {
         Redeemed::Linked(_) => Ok(Reply::private(Card::titled(Tone::Good, title))),
         Redeemed::Known(_) | Redeemed::Wrong | Redeemed::TooMany => {
             let text = Some("`people unlink` removes an identity, from any of your chats.".into());
@@ -326,6 +327,7 @@ mod tests {
 
     #[test]
     fn only_the_command_with_a_code_is_taken_from_strangers() {
+        assert_eq!(without_code("`people link ABCD`"), "people link (code)");
         assert_eq!(typed_code(" people  link ABCD "), Some("ABCD"));
         assert_eq!(typed_code("People link ABCD thanks"), Some("ABCD"));
         assert!(!without_code(" people  link ABCD ").contains("ABCD"));

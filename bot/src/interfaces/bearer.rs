@@ -69,7 +69,10 @@ pub async fn session(app: &App, secret: &str, now: Timestamp) -> Result<Option<S
         }),
         None => session.actor.kind() != "console",
     };
-    Ok(session.filter(is_current))
+    let Some(session) = session.filter(is_current) else { return Ok(None) };
+    // The session may have been stored just after its person signed out.
+    let is_ended = app.ledger.is_ended(&session_id(secret), &session.actor, session.expires).await?;
+    Ok((!is_ended).then_some(session))
 }
 
 /// The purpose of the signature in [`token_proof`].

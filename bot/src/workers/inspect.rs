@@ -108,6 +108,7 @@ async fn run_and_tell(
     if cluster.impersonates() {
         // Omit the details: the cluster authorizes single users, and cannot decide for a room.
         (card.fields, card.buttons) = (Vec::new(), Vec::new());
+        card.text = Some("The findings have changed. The console shows them.".into());
     }
     for place in app.config.hearing(Notice::Inspections, name) {
         let key = format!("{NEWS}inspection:{name}:{now}:{place}");

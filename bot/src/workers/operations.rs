@@ -120,7 +120,7 @@ async fn follow(app: &App, operation: &Operation, is_deleted: bool) -> Result<Va
     if is_deleted && !request.state.is_final() && request.cancel.is_none() {
         // Petrel does not know who deleted the object.
         let why = Some("somebody deleted its Operation");
-        app.ledger.cancel(request.id, &"petrel:operations".parse()?, why, now).await?;
+        app.ledger.cancel(request.id, &"petrel:operations".parse()?, None, why, now).await?;
     }
     let view = app.ledger.view(request.id).await?;
     let message = view.and_then(|view| request::request(app, &view, now).text);

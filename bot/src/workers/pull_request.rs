@@ -45,7 +45,7 @@ async fn look(app: &App, merge: &Actor, now: Timestamp) -> Result<(), LedgerErro
         let view = app.ledger.view(id).await?;
         let is_in_effect = view.is_some_and(|view| view.request.plan.temporary_until(&view.steps).is_some());
         if state == PullState::Merged && is_in_effect {
-            app.ledger.cancel(id, merge, Some("its pull request was merged"), now).await?;
+            app.ledger.cancel(id, merge, None, Some("its pull request was merged"), now).await?;
         }
     }
     Ok(())

@@ -124,6 +124,21 @@ async fn signing_out_ends_the_session_on_every_replica() {
     assert!(!drawn.contains("checkout"), "a page that was left open: {drawn}");
 }
 
+#[tokio::test]
+async fn a_form_is_refused_if_its_person_signs_out_while_it_arrives() {
+    let console = Console::new("console_slow_form").await;
+    let ann = console.sign_in("ann").await;
+    let (csrf, other_tab) =
+        (ann.csrf().await, Browser { router: ann.router.clone(), cookie: ann.cookie.clone() });
+    let body = futures::stream::once(async move {
+        other_tab.post("/sign-out", &[("csrf", &csrf)], "text/html").await;
+        Ok::<_, std::io::Error>(format!("csrf={csrf}&id={}", "a".repeat(64)))
+    });
+    let form = HttpRequest::post("/terminal").header("content-type", "application/x-www-form-urlencoded");
+    ann.send(form, Body::from_stream(body)).await;
+    assert!(console.app.ledger.session(&"a".repeat(64), Timestamp::now()).await.unwrap().is_none());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn signing_out_ends_the_sessions_of_all_identities_of_the_person() {
     let policy = POLICY.replace(r#"["console:ann"]"#, r#"["console:ann", "email:ann@example.org"]"#);

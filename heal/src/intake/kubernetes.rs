@@ -6,6 +6,7 @@ use actions::watcher::{CONTROLLERS, ObjectProblem, ProblemChange, ProblemKey, Pr
 use ledger::NewEvent;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
+use uuid::Uuid;
 
 /// Returns the source name for a cluster watcher's events, such as `kubernetes/prod-eu`.
 pub fn source(cluster: &str) -> String {
@@ -75,8 +76,11 @@ pub fn event(cluster: &str, change: &ProblemChange, epoch: i64) -> Event {
     let fingerprint = Fingerprint::new(Origin::Event, name, cluster, identifying);
     let workload = home.workload.as_ref();
     let word = if state == State::Firing { "began" } else { "ended" };
+    // A problem in a status can begin again with the same `since`, so each report needs its own id.
+    // A warning with the same time is the same warning.
+    let report = if key.kind.is_only_in_warnings() { epoch.to_string() } else { Uuid::new_v4().to_string() };
     Event {
-        id: format!("{fingerprint}/{}/{word}/{epoch}", since.as_second()),
+        id: format!("{fingerprint}/{}/{word}/{report}", since.as_second()),
         source: source(cluster),
         origin: Origin::Event,
         name: name.into(),

@@ -61,8 +61,8 @@ async fn follow_registry(healer: Healer, tasks: TaskTracker) {
             let state = (healer.clone(), cluster.clone(), stop);
             tasks.spawn(supervise(state, |(healer, cluster, stop)| async move {
                 let restarted = LastRestart::default();
-                // If two replicas watch the cluster for a moment, both report the same problems,
-                // and the database ignores the repetitions.
+                // If two replicas watch the cluster for a moment, both report the same problems.
+                // Both reports belong to the same alert.
                 let watch =
                     |lease: Lease| watch_until_stopped(&healer, &cluster, lease.epoch, &restarted, &stop);
                 // Without `watch = true`, use a different lease. The watcher's usual lease must be

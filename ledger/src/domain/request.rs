@@ -1,7 +1,8 @@
 //! A request for one action, as a state machine that consumes and returns values.
 
 use crate::{
-    Actor, Ask, Decision, Digest, MaskedPlan, Refusal, RequestId, Shown, Tally, Verdict, Vote, Wait, tally,
+    Actor, Ask, Decision, Digest, MaskedPlan, Person, Refusal, RequestId, Shown, Tally, Verdict, Vote, Wait,
+    tally,
 };
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -199,9 +200,17 @@ impl Request {
     }
 
     /// Cancels the request. If it is already running, the runner stops at the next safe point.
-    pub fn cancel(self, by: &Actor, why: Option<&str>, now: Timestamp) -> Result<Request, Refusal> {
+    /// `person` is the owner of the identity `by`, or `None` if Petrel itself cancels.
+    pub fn cancel(
+        self,
+        by: &Actor,
+        person: Option<&Person>,
+        why: Option<&str>,
+        now: Timestamp,
+    ) -> Result<Request, Refusal> {
         self.in_time(now)?;
-        let note = Some(with_reason(format!("cancelled by {by}"), why));
+        let name = person.map_or(by.as_str(), |person| person.0.as_str());
+        let note = Some(with_reason(format!("cancelled by {name}"), why));
         match (self.state, &self.cancel) {
             (RequestState::Awaiting | RequestState::Approved, _) => {
                 Ok(Request { cancel: Some(by.clone()), ..self.to(RequestState::Cancelled, note, now) })

@@ -96,14 +96,14 @@ fn a_refusal_says_what_was_decided_by_whom_and_when() {
     };
     let denied = awaiting().vote(&[], &Vote { verdict: Verdict::Deny, ..vote("bob") }).unwrap();
     let running = approved().start(at(20)).unwrap();
-    let stopping = running.clone().cancel(&bob(), Some("wrong cluster"), at(30)).unwrap();
+    let stopping = running.clone().cancel(&bob(), None, Some("wrong cluster"), at(30)).unwrap();
     let said = [
         late(approved(), 12),
         late(denied, 300),
         late(awaiting(), 4000),
         late(running.clone(), 20),
         late(running.verify(at(30)).unwrap().end(Ended::Succeeded, at(40)).unwrap(), 80 * 3600),
-        stopping.cancel(&bob(), None, at(31)).unwrap_err().to_string(),
+        stopping.cancel(&bob(), None, None, at(31)).unwrap_err().to_string(),
     ];
     assert_eq!(
         said,
@@ -162,7 +162,7 @@ fn a_new_plan_needs_new_votes() {
     assert_eq!(again.clone().vote(&[], &typed_before), Err(Refusal::PlanChanged));
     assert_eq!(again.vote(&[], &vote("bob")), Err(Refusal::PlanChanged));
 
-    let stopping = running.cancel(&bob(), None, at(2)).unwrap();
+    let stopping = running.cancel(&bob(), None, None, at(2)).unwrap();
     assert!(
         stopping.replan(shown(&plan), decision, "policy-2".into(), at(3)).is_err(),
         "a cancelled request gets no new plan"
@@ -239,7 +239,7 @@ proptest! {
                     }
                     result
                 }
-                Try::Cancel => request.cancel(&bob(), None, now),
+                Try::Cancel => request.cancel(&bob(), None, None, now),
                 Try::Expire => request.expire(None, now),
                 Try::Start => request.start(now),
                 Try::Wait => request.wait(&Wait { until: "later".into(), at: Some(now) }, now),

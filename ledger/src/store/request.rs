@@ -9,8 +9,8 @@ use super::{limit, whole_plan};
 use crate::store::error::corrupt;
 use crate::store::time::utc;
 use crate::{
-    Actor, Ask, CardId, ConcurrencyLimit, Decision, IncidentId, Ledger, LimitReached, Place, Plan, Refusal,
-    Request, RequestId, RequestState, Result, Verdict, Vote, Wait, Wake, sql,
+    Actor, Ask, CardId, ConcurrencyLimit, Decision, IncidentId, Ledger, LimitReached, Person, Place, Plan,
+    Refusal, Request, RequestId, RequestState, Result, Verdict, Vote, Wait, Wake, sql,
 };
 use jiff::Timestamp;
 use serde_json::json;
@@ -162,6 +162,7 @@ impl Ledger {
         &self,
         id: RequestId,
         by: &Actor,
+        person: Option<&Person>,
         why: Option<&str>,
         now: Timestamp,
     ) -> Result<Decided> {
@@ -170,7 +171,7 @@ impl Ledger {
         let Some(request) = lock_request(&mut tx, self, id).await? else {
             return Ok(Decided::Refused(Refusal::NoSuchRequest));
         };
-        let request = match request.cancel(by, why, now) {
+        let request = match request.cancel(by, person, why, now) {
             Ok(request) => request,
             Err(refusal) => return Ok(Decided::Refused(refusal)),
         };

@@ -84,3 +84,20 @@ async fn the_migration_waits_for_a_database_that_is_still_starting() {
     env.proxy.refuse(false);
     assert!(migrate.wait().await.expect("its end").success());
 }
+
+#[tokio::test]
+async fn a_replica_that_waits_for_its_database_is_alive_but_not_ready() {
+    let mut env = Environment::new().await.expect("an environment");
+    env.proxy.refuse(true);
+    let replica = env.spawn().expect("a replica");
+    let replica = &env.replicas[replica];
+    let get = async |path: &str| {
+        let answer = tests::http::client().get(format!("{}{path}", replica.base)).send().await.ok()?;
+        Some((answer.status().as_u16(), answer.text().await.ok()?))
+    };
+    assert_eq!(tests::wait::until("an answer", || get("/healthz")).await.0, 200);
+    let (status, text) = get("/readyz").await.expect("an answer");
+    assert!(status == 503 && text.contains("database does not answer"), "{status} {text}");
+    env.proxy.refuse(false);
+    replica.ready().await;
+}

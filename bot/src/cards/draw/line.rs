@@ -19,7 +19,11 @@ pub fn result(view: &RequestView, labels: &BTreeMap<String, String>) -> Card {
     let request = &view.request;
     let run = view.run.as_ref();
     let took = run.and_then(|run| Some(run.ended_at?.duration_since(run.started_at?).as_secs()));
-    let took = took.map(|seconds| format!(" in {}", length(seconds))).unwrap_or_default();
+    let took = match took {
+        Some(seconds @ 1..) => format!(" in {}", length(seconds)),
+        Some(_) => " in less than 1 s".into(),
+        None => String::new(),
+    };
     let (result, why) = match request.state {
         RequestState::Succeeded => (format!("done{took}{}", approval(view)), None),
         RequestState::RolledBack | RequestState::Failed | RequestState::Refused => {

@@ -5,7 +5,7 @@ use crate::cards::card::Tone;
 use actions::shorten::cut;
 use jiff::Timestamp;
 use ledger::{
-    Asks, Decision, Quorum, Request, RequestState, RequestView, RunQuestion, Tally, Verdict, tally,
+    Actor, Asks, Decision, Quorum, Request, RequestState, RequestView, RunQuestion, Tally, Verdict, tally,
 };
 
 /// Maximum length of each reason on the card of a failed verification, in characters.
@@ -119,7 +119,7 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
             _ if progress().is_some_and(|line| line.starts_with("Not undone yet")) => {
                 progress().unwrap_or_default()
             }
-            (Some(by), None) => format!("Cancelled by {}. It stops at the next safe point.", identity(by)),
+            (Some(by), None) => format!("{}. It stops at the next safe point.", cancelled_by(request, by)),
             (None, None) if temporary(view).is_some() => {
                 "This change is temporary. Petrel undoes it at the end.".into()
             }
@@ -146,6 +146,15 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
     };
     let text = text.trim().to_string();
     (!text.is_empty()).then_some(text)
+}
+
+/// Says who has cancelled a request that still runs, and why. Only the note names the person.
+/// The note does not count if the cancellation has no valid signature (G10).
+pub fn cancelled_by(request: &Request, by: &Actor) -> String {
+    match note(request).filter(|note| by.kind() != "database" && note.starts_with("cancelled by ")) {
+        Some(note) => upper(note.trim_end_matches('.')),
+        None => format!("Cancelled by {}", identity(by)),
+    }
 }
 
 /// Whether Petrel gave up the undo of a temporary change or a drill. Such a request has the state

@@ -14,7 +14,7 @@ mod split;
 mod tree;
 mod wrong;
 
-pub(crate) use arguments::{AT, CLUSTER, NAMESPACE, WHY};
+pub(crate) use arguments::{AT, CLUSTER, DRY_RUN, NAMESPACE, WHY};
 pub use complete::{CompletionNames, complete};
 pub use form::{Field, Takes, fields, line};
 pub use habit::ignored;
@@ -29,7 +29,7 @@ pub use wrong::send_instead;
 use crate::cards::{Button, Card};
 use actions::similar::nearest;
 use actions::{catalogue::Action, cluster::by_word, objects::Named, policy::PlannedStart, query::Query};
-use arguments::{ALL, DRY_RUN, TICKET};
+use arguments::{ALL, TICKET};
 use clap::ArgMatches;
 use ledger::Target;
 use serde_json::Value;
@@ -307,7 +307,10 @@ fn ask(
         action.attach(&named, &mut parameters, file).map_err(quoted)?;
     }
     let cluster = cluster(inner, words, context)?;
-    let namespace = place_of(&named.kind, inner, context)?;
+    // Only the cluster knows whether a custom kind has a namespace.
+    let is_custom = action.is_runbook() && by_word(&named.kind).is_none();
+    let namespace =
+        if is_custom { namespace(inner, context) } else { place_of(&named.kind, inner, context)? };
     let given = |name: &str| inner.get_one::<String>(name).cloned().filter(|text| !text.trim().is_empty());
     let (why, ticket) = (given(WHY), given(TICKET));
     if break_glass && why.is_none() {

@@ -320,8 +320,13 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
             match command {
                 _ if wants_why => wrong.lacks(Lacks::Reason),
                 _ if !argument.iter().any(|missing| missing == "<ID>") => wrong,
-                "approve" | "deny" | "cancel" | "hand-back" | "retry" | "skip" | "undo" => wrong.hint(
+                "approve" | "deny" | "cancel" | "hand-back" | "retry" | "skip" => wrong.hint(
                     "Replace <ID> with the id of a request. `requests` lists the open requests.".into(),
+                ),
+                "undo" => wrong.hint(
+                    "To take back a release, use `rollback`. To reverse a request, replace <ID> with its id. \
+                     `requests --all` lists the requests."
+                        .into(),
                 ),
                 "request" | "pull-request" => wrong.hint(
                     "Replace <ID> with the id of a request. `requests --all` lists the requests.".into(),

@@ -1,8 +1,21 @@
-//! The readiness check of this replica.
+//! The health checks of this replica.
 
+use super::problem::Problem;
 use crate::app::App;
-use axum::{extract::State, http::StatusCode};
+use axum::{Router, extract::State, http::StatusCode, routing::get};
 use std::time::Duration;
+
+pub(super) async fn alive() -> &'static str {
+    "ok\n"
+}
+
+/// Returns the routes of a replica that is still waiting for its database.
+pub fn while_starting() -> Router {
+    const DETAIL: &str = "Petrel is starting, and its database does not answer yet. Try again in a moment.";
+    let not_ready =
+        async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "Waiting for the database", DETAIL);
+    Router::new().route("/healthz", get(alive)).fallback(not_ready)
+}
 
 /// Returns 200 if the database responds and Petrel is not stopping.
 pub(super) async fn ready(State(app): State<App>) -> (StatusCode, &'static str) {

@@ -19,6 +19,7 @@ mod wire;
 
 pub use action::ActionBody;
 pub use approvals::{Approval, ApprovalBody};
+pub use health::while_starting;
 pub use problem::Problem;
 pub use wire::*;
 
@@ -78,6 +79,6 @@ pub fn router() -> Router<App> {
     };
     api.route("/api/openapi.json", routing::get(describe))
         .layer(DefaultBodyLimit::max(BODY_BYTES))
-        .route("/healthz", routing::get(|| std::future::ready("ok\n")))
+        .route("/healthz", routing::get(health::alive))
         .route("/readyz", routing::get(health::ready))
 }

@@ -5,8 +5,9 @@ use super::draw::command::Form;
 use super::{form::VerifiedForm, problem::ErrorPage, room, rooms, viewer::Viewer};
 use crate::app::App;
 use crate::cards::{Card, Tone};
-use crate::commands::grammar::{AskLine, ParsedCommand};
-use crate::commands::{answer, completion, grammar, line, reply::Reply};
+use crate::commands::grammar::{AskLine, DRY_RUN, ParsedCommand, WHY};
+use crate::commands::reply::{Caller, Reply};
+use crate::commands::{answer, completion, grammar, line, nearest};
 use crate::config::Room;
 use actions::objects::{WORKLOADS, parse_target};
 use actions::policy::Who;
@@ -134,6 +135,12 @@ async fn draw(
     }
     let names = completion::names(app, &who, &begun, &context, now).await;
     let workload = workload(app, &who, &values, now).await?;
+    let mut without_why = values.clone();
+    without_why.retain(|name, _| name != WHY && name != DRY_RUN);
+    let (actor, place) = (viewer.actor.clone(), Some(room.place.clone()));
+    let caller = Caller { actor, who: viewer.who(), place, key: String::new(), now };
+    let needs_why =
+        grammar::line(name, &without_why).is_some_and(|line| nearest::needs_why(app, &caller, &line));
     let fields = fields.into_iter().map(|field| {
         let typed = format!("{begun}{} ", field.before);
         let words = grammar::complete(&typed, typed.len(), &context, &names);
@@ -147,6 +154,7 @@ async fn draw(
         rooms: rooms.iter().map(|room| room.name()).collect(),
         room: room.name(),
         workload,
+        needs_why,
         wrong,
         plan,
     }

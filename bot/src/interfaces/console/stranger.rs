@@ -8,7 +8,6 @@ use crate::commands::reply::Reply;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
-use jiff::Timestamp;
 use serde::Deserialize;
 
 #[derive(Deserialize)]
@@ -23,7 +22,7 @@ pub(super) async fn link(
     if app.gate.who(&holder.actor).await?.is_some() {
         return Ok(Redirect::to("/").into_response());
     }
-    let why = match people::redeem(&app, &holder.actor, typed.code.trim(), Timestamp::now()).await? {
+    let why = match people::redeem(&app, &holder.actor, typed.code.trim()).await? {
         Reply::Private(_) => return Ok(Redirect::to("/").into_response()),
         Reply::PrivateError(card) => card.text.unwrap_or(card.title),
         _ => "This code is not valid.".into(),

@@ -124,6 +124,10 @@ impl Agent {
             }
             Err(card) => return Ok(Reply::PrivateError(card)),
         };
+        // Petrel would request the later changes itself, without the limits for agents.
+        if !line.parameters["then"].is_null() {
+            return Ok(wrong("Do not use --then. Ask for the change on each cluster separately."));
+        }
         if has_link(&line) {
             return Ok(wrong("Remove the links from the command. Agents may not show links to approvers."));
         }

@@ -14,6 +14,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use heal::intake::ReadError;
+use jiff::Timestamp;
 use ledger::LedgerError;
 use std::time::{Duration, Instant};
 
@@ -38,7 +39,7 @@ impl WebhookRefusal {
     /// Returns the same response for a wrong token and for an unknown intake, so that nobody can
     /// find out the names of intakes.
     pub fn unauthorized() -> Box<WebhookRefusal> {
-        let detail = "There is no such intake, or the token or signature is wrong. Compare with [[intake]] in petrel.toml.";
+        let detail = "There is no such intake, or the token, signature or signed time is wrong. Compare with [[intake]] in petrel.toml.";
         WebhookRefusal::new("proof", StatusCode::UNAUTHORIZED, "Not authorized", detail)
     }
 
@@ -83,7 +84,7 @@ pub(super) async fn accept(
         refusal
     })?;
     if let Proof::Hmac(keys) = &intake.proof
-        && !keys.iter().any(|key| is_valid(&headers, &body, key))
+        && !keys.iter().any(|key| is_valid(&headers, &body, key, Timestamp::now()))
     {
         return Err(WebhookRefusal::unauthorized());
     }

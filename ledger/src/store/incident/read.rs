@@ -184,9 +184,11 @@ impl Ledger {
         Some((row.alert(self)?, row.event(self)?))
     }
 
-    /// Reads the last event from the row of an alert.
+    /// Reads the last event from the row of an alert. Returns `None` if the alert is resolved, even
+    /// if it is still active because it flaps. A watcher must report its next start.
     pub(in crate::store) fn last_event(&self, row: &str) -> Option<Event> {
-        self.readable::<AlertColumns>("alert", row)?.event(self)
+        let (alert, event) = self.with_event(&self.readable::<AlertColumns>("alert", row)?)?;
+        alert.firing.then_some(event)
     }
 
     pub async fn alert(&self, fingerprint: Fingerprint) -> Result<Option<Alert>> {

@@ -4,7 +4,7 @@ use super::card::{Clicks, card, notice};
 use super::layout::{Here, page};
 use super::place::workloads;
 use crate::cards::{Card, Tone, draw::upper, visible};
-use crate::commands::grammar::{self, Field, Takes};
+use crate::commands::grammar::{self, DRY_RUN, Field, Takes, WHY};
 use crate::interfaces::console::{assets, viewer::Viewer};
 use actions::schema::SchemaProblem;
 use ledger::KnownObject;
@@ -21,14 +21,13 @@ pub struct Form<'a> {
     pub room: &'a str,
     /// The workload that the command changes, with its current state.
     pub workload: Vec<KnownObject>,
+    /// Whether the policy needs a reason for the command with these values.
+    pub needs_why: bool,
     /// The reason why the last attempt failed.
     pub wrong: Option<&'a Card>,
     /// The request of a dry run with the same values.
     pub plan: Option<Card>,
 }
-
-/// The name of the field that the form shows as a button.
-const DRY_RUN: &str = "dry_run";
 
 /// Returns the sort order of a form field: 0 for required arguments, 1 for the reason, 2 for
 /// cluster and namespace, 3 for options that are set, and 4 for the other options, which are
@@ -37,7 +36,7 @@ fn rank(field: &Field, value: &str) -> u8 {
     let is_option = field.before.contains("--");
     match field.name.as_str() {
         _ if field.is_required || !is_option => 0,
-        "why" => 1,
+        WHY => 1,
         "namespace" | "cluster" => 2,
         _ if value != field.default => 3,
         _ => 4,
@@ -64,11 +63,11 @@ impl Form<'_> {
                 form.fields method="post" action={ "/commands/" (self.command) } autocomplete="off" data-command=(self.command) {
                     input type="hidden" name="csrf" value=(self.viewer.csrf);
                     input type="hidden" name="form_key" value=(Uuid::new_v4().simple());
-                    @for (field, value, words) in first { (control(field, value, words)) }
+                    @for (field, value, words) in first { (control(field, value, words, self)) }
                     @if !more.is_empty() {
                         details.fold {
                             summary { "More options" }
-                            div.fields { @for (field, value, words) in more { (control(field, value, words)) } }
+                            div.fields { @for (field, value, words) in more { (control(field, value, words, self)) } }
                         }
                     }
                     @if self.rooms.len() > 1 {
@@ -96,15 +95,19 @@ impl Form<'_> {
     }
 }
 
-fn control(field: &Field, value: &str, words: &[String]) -> Markup {
+fn control(field: &Field, value: &str, words: &[String], form: &Form<'_>) -> Markup {
     let Field { name, help, takes, is_required, before, .. } = field;
+    let is_missing_why =
+        name == WHY && form.wrong.is_some_and(|card| card.buttons.iter().any(|button| button.wants_reason));
+    // Only the label says that the policy needs a reason: the browser must still send a dry run.
+    let is_marked = *is_required || is_missing_why || (name == WHY && form.needs_why);
     let list = format!("words-{name}");
     // The label already says "Why" or "Cluster", so the help does not repeat it.
     let help = match help.split_once("; ") {
         Some((first, rest)) if first.eq_ignore_ascii_case(name) => upper(rest),
         _ => help.to_string(),
     };
-    let text = html! { strong { (upper(&name.replace(['_', '-'], " "))) @if *is_required { " (required)" } } span { (visible::line(&help)) } };
+    let text = html! { strong { (upper(&name.replace(['_', '-'], " "))) @if is_marked { " (required)" } } span { (visible::line(&help)) } };
     html! {
         @match takes {
             Takes::Switch => label.switch { input type="checkbox" name=(name) checked[!value.is_empty()]; (text) },
@@ -131,7 +134,7 @@ fn control(field: &Field, value: &str, words: &[String]) -> Markup {
                 label {
                     (text)
                     input name=(name) value=(visible::line(value)) required[*is_required] maxlength="1000" list=(list) data-before=(before)
-                        autocapitalize="none" autocorrect="off" spellcheck="false";
+                        autofocus[is_missing_why] autocapitalize="none" autocorrect="off" spellcheck="false";
                 }
                 datalist id=(list) { @for word in words { option value=(visible::line(word)) {} } }
             },

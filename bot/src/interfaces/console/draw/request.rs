@@ -8,7 +8,7 @@ use super::{
 use crate::{
     cards::{
         Card,
-        draw::{self, identity, span},
+        draw::{self, span},
         visible,
     },
     config::Telemetry,
@@ -191,7 +191,7 @@ fn timeline(view: &RequestView) -> Vec<RequestMoment> {
         let (tone, text) = (tone(draw::request_tone(request)), state_words(request.state));
         all.push(RequestMoment { at: request.updated_at, tone, text, more: request.note.clone() });
     } else if let Some(by) = &request.cancel {
-        let text = format!("Cancelled by {}. The run stops at the next safe point.", identity(by));
+        let text = format!("{}. The run stops at the next safe point.", draw::cancelled_by(request, by));
         all.push(RequestMoment { at: request.updated_at, tone: "waiting", text, more: None });
     }
     all

@@ -1,0 +1,285 @@
+//! Finds the release that a workload ran before its current one.
+//!
+//! This is not always the previous revision. Restarts, drills, temporary changes and failed changes
+//! also create revisions, or give an old revision a new number.
+
+use super::change::merge_key;
+use super::prelude::*;
+use crate::json::items;
+use crate::objects::{PodRevision, STEP_ANNOTATION, canonical};
+use ledger::{LedgerError, Phase, RequestFilter, RequestState, RequestView, StepState, UndoWhen};
+
+/// How many of a workload's newest requests Petrel compares with its revisions.
+const MAX_REQUESTS: u32 = 100;
+
+/// What Petrel's own requests say about the revision numbers of a Deployment.
+#[derive(Default)]
+pub(super) struct OwnChanges {
+    /// The numbers with which attempts began, newest first. An attempt is a drill, a temporary
+    /// change or a failed change that has ended.
+    pub attempts: Vec<u64>,
+    /// The numbers that Petrel has left, because a change failed or somebody asked for a rollback.
+    pub rolled_back: Vec<u64>,
+}
+
+/// One period in which a workload ran a revision.
+pub(super) struct Release<'a> {
+    pub revision: &'a PodRevision,
+    /// The template of the revision, without the changes of attempts.
+    pub template: Value,
+}
+
+/// Reads Petrel's changes of a workload. Returns none for StatefulSets and DaemonSets, whose
+/// revisions do not keep their earlier numbers.
+pub(super) async fn own_changes(
+    context: PlanContext<'_>,
+    subject: &LiveTarget,
+) -> Result<OwnChanges, LedgerError> {
+    let mut own = OwnChanges::default();
+    let Some(ledger) = context.ledger.filter(|_| context.target.kind == "Deployment") else {
+        return Ok(own);
+    };
+    let filter = RequestFilter {
+        targets: vec![context.target.key()],
+        states: vec![RequestState::Succeeded, RequestState::RolledBack, RequestState::Failed],
+        limit: MAX_REQUESTS,
+        ..RequestFilter::default()
+    };
+    for request in ledger.requests(&filter).await? {
+        let plan = &request.plan;
+        let has_failed = request.state == RequestState::RolledBack;
+        let is_temporary = plan.flow.undo == UndoWhen::Always && !ledger.is_merged(request.id).await?;
+        let is_attempt = has_failed || is_temporary || plan.fault().is_some();
+        let went_back = plan.action == "rollback" && plan.parameters["to"].is_null();
+        if !is_attempt && !went_back {
+            continue;
+        }
+        let view = ledger.view(request.id).await?;
+        let uid = &subject.object["metadata"]["uid"];
+        let Some(number) = view.and_then(|view| first_revision(&view, uid)) else { continue };
+        own.attempts.extend(is_attempt.then_some(number));
+        own.rolled_back.extend(has_failed.then_some(number));
+        own.rolled_back.extend((!is_attempt).then_some(number - 1));
+    }
+    own.attempts.sort_by(|one, other| other.cmp(one));
+    Ok(own)
+}
+
+/// Returns the revision number that a request's change gave to the Deployment with this uid.
+fn first_revision(view: &RequestView, uid: &Value) -> Option<u64> {
+    let changes_template = |index: u32| {
+        let step = view.request.plan.steps.get(index as usize).map(|step| step.shown());
+        matches!(step, Some(Step::Patch { body, .. }) if body.pointer("/spec/template").is_some())
+    };
+    let done = view.steps.iter().filter(|step| step.state == StepState::Done && step.intent["uid"] == *uid);
+    let change = done.clone().find(|step| step.phase == Phase::Act && changes_template(step.index))?;
+    let before = change.intent["revision"].as_u64()?;
+    // A paused Deployment still has the same revision when the undo begins.
+    let mut undo = done.filter(|step| step.phase == Phase::Undo);
+    undo.all(|step| step.intent["revision"] != before).then_some(before + 1)
+}
+
+/// Returns the newest release that differs from the current one by more than a restart.
+pub(super) fn previous_release<'a>(
+    workload: &Value,
+    revisions: &'a [PodRevision],
+    attempts: &[u64],
+) -> Option<Release<'a>> {
+    let history = history(workload, revisions, attempts);
+    // An old server may have written other defaults, so that no revision equals the template exactly.
+    let is_observed =
+        workload["status"]["observedGeneration"].as_i64() >= workload["metadata"]["generation"].as_i64();
+    let current = match history.last().filter(|_| is_observed) {
+        Some(newest) => without_restart(&newest.template),
+        None => without_restart(&canonical(&workload["spec"]["template"])),
+    };
+    let previous = history.into_iter().rfind(|release| without_restart(&release.template) != current)?;
+    if previous.template == previous.revision.template {
+        return Some(previous);
+    }
+    let release = without_restart(&previous.template);
+    let same = revisions.iter().rfind(|revision| without_restart(&revision.template) == release);
+    Some(same.map_or(previous, Release::of))
+}
+
+impl Release<'_> {
+    pub fn of(revision: &PodRevision) -> Release<'_> {
+        Release { revision, template: revision.template.clone() }
+    }
+}
+
+/// Returns what the workload has run, oldest first, as if the attempts had not happened.
+fn history<'a>(workload: &Value, revisions: &'a [PodRevision], attempts: &[u64]) -> Vec<Release<'a>> {
+    if workload["kind"] != "Deployment" {
+        return history_without_numbers(workload, revisions);
+    }
+    let uses = |revision: &'a PodRevision| revision.numbers().map(move |number| (number, revision));
+    let mut uses: Vec<(u64, &PodRevision)> = revisions.iter().flat_map(uses).collect();
+    uses.sort_by_key(|(number, _)| *number);
+    let mut history: Vec<Release> = uses.iter().map(|(_, revision)| Release::of(revision)).collect();
+    let Some(current) = history.pop() else { return history };
+    for attempt in attempts {
+        let position = |wanted: u64| uses[..history.len()].iter().position(|(number, _)| *number == wanted);
+        let Some(start) = position(*attempt) else { continue };
+        // Kubernetes may have deleted the revision before the attempt.
+        let before = position(attempt - 1).map_or(&current, |before| &history[before]).template.clone();
+        let tried = history[start].template.clone();
+        for release in &mut history[start..] {
+            let reverted = revert(&release.template, &tried, &before);
+            if reverted == release.template {
+                break;
+            }
+            release.template = reverted;
+        }
+    }
+    history.push(current);
+    history
+}
+
+/// Returns the history of a StatefulSet or DaemonSet. After Petrel's undo, all revisions that are
+/// younger than the current one count as attempts.
+fn history_without_numbers<'a>(workload: &Value, revisions: &'a [PodRevision]) -> Vec<Release<'a>> {
+    let restored = revisions.last().filter(|_| was_undone(workload));
+    let releases = revisions.iter().filter(|one| restored.is_none_or(|restored| one.age() <= restored.age()));
+    releases.map(Release::of).collect()
+}
+
+/// Returns true if Petrel's last change of the workload was an undo.
+fn was_undone(workload: &Value) -> bool {
+    let step = workload["metadata"]["annotations"][STEP_ANNOTATION].as_str();
+    step.is_some_and(|step| step.contains("/undo/"))
+}
+
+/// Returns true if an undone attempt may have given an old revision of a StatefulSet or DaemonSet
+/// its place before the current one.
+pub(super) fn is_uncertain(workload: &Value, revisions: &[PodRevision], previous: &PodRevision) -> bool {
+    let Some(current) = revisions.last() else { return false };
+    workload["kind"] != "Deployment"
+        && was_undone(workload)
+        && previous.number + 1 == current.number
+        && revisions.iter().any(|one| previous.age() < one.age() && one.age() < current.age())
+}
+
+/// Returns `now` without the change from `before` to `tried`. Values that somebody has changed
+/// again remain.
+fn revert(now: &Value, tried: &Value, before: &Value) -> Value {
+    if now == tried {
+        return before.clone();
+    }
+    let Some(fields) = now.as_object().filter(|_| tried != before) else { return now.clone() };
+    let names = fields.keys().chain(before.as_object().into_iter().flat_map(|fields| fields.keys()));
+    let reverted = names.map(|name| {
+        let (now, tried, before) = (&now[name], &tried[name], &before[name]);
+        match merge_key(name).filter(|_| now.is_array() && now != tried) {
+            Some(key) => (name.clone(), revert_list(key, now, tried, before)),
+            None => (name.clone(), revert(now, tried, before)),
+        }
+    });
+    Value::Object(reverted.filter(|(name, value)| !value.is_null() || now.get(name) == Some(value)).collect())
+}
+
+/// Like [`revert`], for a list whose items are identified by the field `key`.
+fn revert_list(key: &str, now: &Value, tried: &Value, before: &Value) -> Value {
+    let find = |list: &Value, item: &Value| {
+        items(list).find(|other| other[key] == item[key]).cloned().unwrap_or_default()
+    };
+    let kept = items(now).map(|item| revert(item, &find(tried, item), &find(before, item)));
+    let removed = items(before).filter(|item| find(now, item).is_null() && find(tried, item).is_null());
+    kept.filter(|item| !item.is_null()).chain(removed.cloned()).collect()
+}
+
+pub(super) fn without_restart(template: &Value) -> Value {
+    let mut template = template.clone();
+    let mut annotations = template["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
+    annotations.remove("kubectl.kubernetes.io/restartedAt");
+    template["metadata"]["annotations"] = annotations.into();
+    template
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jiff::Timestamp;
+
+    /// Makes a template from an image and the optional marks `+cpu` and `+restart`.
+    fn template(text: &str) -> Value {
+        let mut template =
+            json!({"spec": {"containers": [{"name": "app", "image": text.split('+').next()}]}});
+        if text.contains("+cpu") {
+            template["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": "2"}});
+        }
+        if text.contains("+restart") {
+            template["metadata"] = json!({"annotations": {"kubectl.kubernetes.io/restartedAt": "now"}});
+        }
+        template
+    }
+
+    /// Returns the previous release of a workload that has run these templates. `?` marks the
+    /// start of an attempt. Returns `None` if the release is uncertain.
+    fn previous(kind: &str, ran: &str) -> Option<Value> {
+        let (mut revisions, mut attempts) = (Vec::<PodRevision>::new(), Vec::new());
+        for (number, text) in (1..).zip(ran.split(' ')) {
+            let template = template(text.trim_start_matches('?'));
+            if text.starts_with('?') {
+                attempts.insert(0, number);
+            }
+            let (made, earlier) = match revisions.iter().position(|old| old.template == template) {
+                Some(old) => (revisions[old].made, revisions.remove(old).numbers().collect()),
+                None => (Timestamp::from_second(number as i64).unwrap(), Vec::new()),
+            };
+            revisions.push(PodRevision { number, earlier, template, cause: String::new(), pods: 0, made });
+        }
+        let step = if attempts.is_empty() { "" } else { "request/1/undo/0" };
+        let workload = json!({"kind": kind, "metadata": {"annotations": {STEP_ANNOTATION: step}}});
+        let previous = previous_release(&workload, &revisions, &attempts)?;
+        (!is_uncertain(&workload, &revisions, previous.revision)).then_some(previous.template)
+    }
+
+    #[test]
+    fn the_previous_release_ignores_restarts_and_attempts() {
+        for (ran, expected) in [
+            ("1 2 3", "2"),
+            ("1 2 1", "2"),
+            ("1 2 2+restart", "1"),
+            ("1 2 ?debug 2", "1"),
+            ("1 2 ?debug 2 ?debug 2", "1"),
+            ("1 2 ?debug debug+restart 2+restart", "1"),
+            ("1 2 1 3 ?debug 3", "1"),
+            ("1 2 3 ?2 3", "2"),
+        ] {
+            assert_eq!(previous("Deployment", ran), Some(template(expected)), "{ran}");
+            if !ran.contains("debug+restart") {
+                assert_eq!(previous("StatefulSet", ran), Some(template(expected)), "StatefulSet: {ran}");
+            }
+        }
+        assert_eq!(previous("Deployment", "1 ?debug 1"), None);
+        assert_eq!(previous("Deployment", "crash 2 3 ?crash 3"), Some(template("2")));
+        assert_eq!(previous("StatefulSet", "crash 2 3 ?crash 3"), None);
+    }
+
+    #[test]
+    fn releases_during_and_after_an_attempt_count() {
+        for (ran, expected) in [
+            ("1 ?1+cpu 2+cpu 3+cpu 3", "2"),
+            ("1 ?1+cpu 2+cpu 2", "1"),
+            ("1 ?2 1 2 3", "2"),
+            ("1 2 ?debug 3", "2"),
+            ("1 2 ?fault ?fault+cpu fault 2", "1"),
+            ("1 2 ?2+cpu ?debug+cpu debug 2", "1"),
+            ("1 2 ?debug+cpu 2+cpu", "2"),
+            ("?1+cpu 2+cpu 3+cpu 3", "2"),
+        ] {
+            assert_eq!(previous("Deployment", ran), Some(template(expected)), "{ran}");
+        }
+    }
+
+    #[test]
+    fn a_template_without_a_revision_returns_to_the_newest_revision() {
+        let made = Timestamp::UNIX_EPOCH;
+        let (earlier, cause) = (Vec::new(), String::new());
+        let revisions = [PodRevision { number: 1, earlier, template: template("1"), cause, pods: 0, made }];
+        let workload =
+            json!({"kind": "Deployment", "metadata": {"generation": 2}, "spec": {"template": template("2")}});
+        assert!(previous_release(&workload, &revisions, &[]).is_some());
+    }
+}

@@ -1,0 +1,50 @@
+//! Removes the namespace of a request if its target has none.
+//! Only the cluster knows this for custom kinds. Otherwise the requester could choose the
+//! namespace that the policy checks.
+
+use super::{Gate, PLAN_DEADLINE, PlannedRequest, Unplanned};
+use crate::catalogue;
+use crate::policy::{Policy, Who};
+use jiff::Timestamp;
+use ledger::{Ask, RequestId};
+use serde_json::Value;
+
+impl Gate {
+    /// Like [`Gate::plan`], but removes the namespace of the request if its target has none.
+    pub(super) async fn plan_new(
+        &self,
+        id: RequestId,
+        ask: &mut Ask,
+        with_files: &Value,
+        who: &Who,
+        policy: &Policy,
+        now: Timestamp,
+    ) -> Result<PlannedRequest, Unplanned> {
+        match self.is_namespaced(ask, who, policy, now).await {
+            Some(false) => ask.target.namespace = None,
+            Some(true) if ask.target.namespace.is_none() => {
+                let (kind, name) = (&ask.target.kind, &ask.target.name);
+                return Err(Unplanned::NoPlan(format!("add the namespace of {kind} {name} with -n")));
+            }
+            _ => {}
+        }
+        loop {
+            let planned = self.plan(id, ask, with_files, who, policy, now).await?;
+            if planned.plan.target.namespace.is_some() || ask.target.namespace.take().is_none() {
+                return Ok(planned);
+            }
+        }
+    }
+
+    /// Returns whether the target of a runbook has a namespace. Reads only the cluster's kinds.
+    /// Returns `None` for other actions, and if the cluster is hidden or does not respond.
+    async fn is_namespaced(&self, ask: &Ask, who: &Who, policy: &Policy, now: Timestamp) -> Option<bool> {
+        let kind = &catalogue::action(&ask.action)?.runbook()?.kind;
+        let cluster = self.clusters.get(&ask.target.cluster).ok()?;
+        if policy.hides(who, &ask.target.cluster, cluster.labels(), now) {
+            return None;
+        }
+        let found = tokio::time::timeout(PLAN_DEADLINE, cluster.kind_of(kind)).await.ok()?.ok()?;
+        Some(found.namespaced)
+    }
+}
