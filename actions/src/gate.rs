@@ -128,6 +128,7 @@ impl Gate {
 
     /// Plans a request, asks the policy about it, and stores it in one transaction.
     /// Calling this again with the same `ask.key` returns the same request.
+    /// Refuses a typed command whose key belongs to a different command.
     pub async fn submit(
         &self,
         ask: Ask,
@@ -141,7 +142,14 @@ impl Gate {
         };
         let source = ask.actor.kind().to_string();
         let span = trace::part_of(id, debug_span!("submit"));
-        let submitted = self.submit_as(id, ask, related, now).instrument(span).await?;
+        let submitted = self.submit_as(id, ask.clone(), related, now).instrument(span).await?;
+        if let (Related::Line(_), Submitted::Request { request, fresh: false }) = (related, &submitted)
+            && request.ask.key == ask.key
+            && !is_same_command(&request.ask, &ask)
+        {
+            let reason = "This Idempotency-Key belongs to a different command. Use a new key for each one.";
+            return Ok(Submitted::Refused(Refusal::Policy { reason: reason.into() }));
+        }
         // The trace of a typed command began when the command arrived.
         if !matches!(related, Related::Line(_))
             && let Submitted::Request { request, fresh: true } = &submitted
@@ -426,6 +434,16 @@ impl Gate {
         self.record_refusal("ask.rejected", &ask.actor, None, body, now).await?;
         Ok(submitted)
     }
+}
+
+/// Returns true if a stored request was made by this command. Compares only the size of files.
+fn is_same_command(stored: &Ask, new: &Ask) -> bool {
+    let (old, target) = (&stored.target, cluster::exact(new.target.clone()));
+    (&stored.action, stored.dry_run, stored.break_glass) == (&new.action, new.dry_run, new.break_glass)
+        && (&old.cluster, &old.kind, &old.name) == (&target.cluster, &target.kind, &target.name)
+        // The gate removes the namespace of a target that has none.
+        && (old.namespace.is_none() || old.namespace == target.namespace)
+        && stored.parameters == catalogue::without_files(&new.action, &new.parameters)
 }
 
 fn stranger(policy: &Policy, actor: &Actor) -> Refusal {

@@ -381,6 +381,42 @@ async fn a_request_that_a_person_may_not_read_does_not_exist_for_them() {
 }
 
 #[tokio::test]
+async fn a_repeated_call_does_not_show_a_request_that_the_caller_may_not_read() {
+    let env = Environment::new("api_repeat").await;
+    let (actor, person, key) = ("api:eve".parse().unwrap(), Person("eve".into()), "api:eve:k".to_string());
+    let ask = Ask {
+        actor,
+        person,
+        key,
+        action: "restart".into(),
+        parameters: json!({}),
+        ..testing::ask("checkout")
+    };
+    let plan = testing::plan("checkout");
+    let request = Request::new(
+        RequestId::new(),
+        ask,
+        testing::shown(&plan),
+        testing::allow(),
+        "test".into(),
+        Timestamp::now(),
+    );
+    env.app.ledger.submit(&request, &plan, &[], &Related::Nothing).await.unwrap();
+    let call = env.http.post(format!("{}/api/v1/ask", env.base)).bearer_auth(token("eve"));
+    let line = json!({"line": "restart deploy/checkout -n shop -c prod-eu"});
+    let answer = call.header("Idempotency-Key", "k").json(&line).send().await.unwrap();
+    assert!(answer.status().is_client_error(), "{}", answer.text().await.unwrap());
+}
+
+#[tokio::test]
+async fn without_an_answer_the_command_line_tells_its_key() {
+    let mut ask = tokio::process::Command::new(env!("CARGO_BIN_EXE_petrel"));
+    ask.args(["ask", "--url", "http://127.0.0.1:9", "whoami"]).env("PETREL_TOKEN", token("ann"));
+    let errors = String::from_utf8(ask.output().await.unwrap().stderr).unwrap();
+    assert!(errors.contains("To repeat it safely, put --key "), "{errors}");
+}
+
+#[tokio::test]
 async fn an_action_can_be_requested_with_typed_parameters() {
     let env = Environment::new("api_typed").await;
     let ask = async |parameters: Value| {

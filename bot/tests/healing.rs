@@ -261,6 +261,53 @@ async fn policy_decides_who_may_take_over_silence_and_unblock_an_incident() {
 }
 
 #[tokio::test]
+async fn a_takeover_outlasts_a_short_end_of_the_problem_until_it_is_handed_back() {
+    let mut env = Environment::new("healing_inherited").await;
+    let (bob, minute): (Actor, _) = ("console:bob".parse().unwrap(), SignedDuration::from_mins(1));
+    let report = async |env: &Environment, alerts: &[(u32, &str)]| {
+        let alert = |(replica, status): &(u32, &str)| {
+            let labels = json!({
+                "alertname": "Sick", "namespace": "shop", "deployment": "checkout", "cluster": "dead",
+                "replica": replica.to_string(),
+            });
+            json!({"status": status, "labels": labels, "startsAt": env.now, "endsAt": env.now})
+        };
+        environment::report(&env.app, alerts.iter().map(alert).collect(), env.now).await;
+    };
+    report(&env, &[(1, "firing")]).await;
+    let first = env.open_incident().await.id;
+    intervene(&env.app, &bob, first, &Intervention::TakeOver, env.now).await.unwrap();
+    // The problem comes back in the same batch of events, and then after 13 minutes.
+    env.advance(minute);
+    report(&env, &[(1, "resolved"), (2, "firing")]).await;
+    report(&env, &[(2, "resolved")]).await;
+    env.advance(minute * 13);
+    report(&env, &[(3, "firing")]).await;
+    env.reconcile().await;
+    assert_eq!(env.healings().await, 0, "the takeover still holds");
+    let id = env.open_incident().await.id;
+    let card = incident::incident(&env.app, id, false, env.now).await.unwrap().unwrap();
+    assert!(card.text.unwrap().contains("bob took over an earlier incident"));
+    let who = env.app.gate.who(&bob).await.unwrap().unwrap();
+    assert_eq!(env.app.needs(&who, env.now).await.unwrap().incidents.len(), 1, "it needs a person");
+    assert!(card.buttons.iter().any(|button| button.label == "Hand back"));
+    intervene(&env.app, &bob, id, &Intervention::HandBack, env.now).await.unwrap();
+    env.reconcile().await;
+    assert_eq!(env.healings().await, 1);
+
+    report(&env, &[(3, "resolved")]).await;
+    env.advance(minute);
+    report(&env, &[(4, "firing")]).await;
+    let next = env.open_incident().await;
+    assert_eq!(next.taken, None, "only the last incident counts");
+    intervene(&env.app, &bob, next.id, &Intervention::TakeOver, env.now).await.unwrap();
+    report(&env, &[(4, "resolved")]).await;
+    env.advance(minute * 15);
+    report(&env, &[(5, "firing")]).await;
+    assert_eq!(env.open_incident().await.taken, None, "the problem was gone for too long");
+}
+
+#[tokio::test]
 async fn a_card_shows_a_silence_and_has_a_button_that_ends_it() {
     let mut env = Environment::new("healing_end_silence").await;
     env.report(false).await;

@@ -200,7 +200,7 @@ async fn a_plan_cannot_be_requested_if_it_would_be_different_now() {
         let refused = agent.call("plan_change", json!({ "command": command })).await.unwrap_err();
         assert!(refused.contains("Remove the links"), "{refused}");
     }
-    let command = "helm-upgrade checkout -n shop --chart shop/checkout --then staging";
+    let command = "helm-upgrade checkout shop/checkout -n shop --then staging";
     let refused = agent.call("plan_change", json!({ "command": command })).await.unwrap_err();
     assert!(refused.contains("Do not use --then"), "{refused}");
 }

@@ -87,3 +87,22 @@ async fn the_card_of_an_incident_first_shows_the_proposal_and_finally_what_happe
         "{fix}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_denial_outlasts_a_short_end_of_the_problem() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("a.heal"), RULE).unwrap();
+    let config = format!(
+        "[heal]\nrules = \"{}\"\n[[room]]\nplace = \"console:ops\"\nnotices = [\"approvals\", \"incidents\"]\n",
+        folder.path().display()
+    );
+    let env = Environment::under(POLICY, "inherited_denial", &config).await;
+    env.app.healer.rules.reload().unwrap();
+    let read = async |id| env.app.ledger.incident(id).await.unwrap().unwrap().0;
+    let first = env.incident().await;
+    env.click("bob", "deny", &env.card("ops", "Needs 1 approval").await).await;
+    eventually("the denial", async || read(first).await.denied).await;
+    env.report_sick("resolved").await;
+    eventually("the end", async || read(first).await.end.is_some()).await;
+    assert!(read(env.incident().await).await.denied);
+}

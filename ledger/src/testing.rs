@@ -17,7 +17,7 @@ pub const PATIENCE: Duration = Duration::from_secs(100);
 pub async fn fresh(name: &str) -> (Ledger, String) {
     let server = PrivatePostgres::join(&test_dir()).await.expect("the tests' Postgres");
     let (url, owner_url) = server.database(name).await.expect("a fresh database");
-    let connect = Connect { url, connections: 20, keys: test_keys() };
+    let connect = Connect { url, connections: 8, keys: test_keys() };
     (Ledger::connect(&connect).await.expect("a connection"), owner_url)
 }
 
@@ -30,7 +30,9 @@ pub async fn eventually<L: Look>(what: &str, look: impl AsyncFn() -> L) -> L::Fo
             Ok(found) => return found,
             Err(seen) => assert!(begun.elapsed() < PATIENCE, "waited in vain for {what}: {seen:#?}"),
         }
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        // Look less often as time passes, because each look takes processor time from other tests.
+        let pause = (begun.elapsed() / 4).clamp(Duration::from_millis(10), Duration::from_millis(150));
+        tokio::time::sleep(pause).await;
     }
 }
 

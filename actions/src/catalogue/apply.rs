@@ -1,6 +1,6 @@
 //! `apply` creates and changes the objects in a manifest file, with server-side apply.
 
-use super::{change::merge_patch, draft::unblock, manifest, prelude::*};
+use super::{change::merge_patch, draft::unblock, loss, manifest, prelude::*};
 use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, exact};
 use crate::objects::{configured, diff, diff_new, listed, node_access, service_accounts, text};
 use crate::policy::{Access, Scope};
@@ -168,6 +168,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         };
         diffs.push_str(&format!("@@ {named} @@\n"));
         lines.lines().skip(2).for_each(|line| diffs.extend([line, "\n"]));
+        loss::warn(object, before.as_ref().unwrap_or(&Value::Null), after, &mut blast);
         rollout(&context, change, &mut blast, &mut verify).await?;
     }
     steps.extend(unblock(&verify.conditions));
@@ -187,7 +188,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             || change.before.as_ref().is_some_and(|before| scales_to_zero(before, &change.after))
             || !new_powers(change).is_empty()
     };
-    let risk = if changes.iter().any(is_high) { Risk::High } else { Risk::Medium };
+    let risk =
+        if blast.with_person.is_some() || changes.iter().any(is_high) { Risk::High } else { Risk::Medium };
     blast.notes.extend(changes.iter().flat_map(new_powers));
     blast.facts.push((Blast::OBJECTS.into(), format!("{new} new, {} changed", changes.len() - new)));
     Ok(Plan {

@@ -124,7 +124,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     plan.flow = Flow { undo: UndoWhen::AfterFailure, each: true, ..Flow::default() };
     let all = context.parameters["restart_all"] == true;
     let at = context.at.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string();
-    let (mut restarted, mut others) = (Vec::new(), Vec::new());
+    let (mut restarted, mut others, mut is_read) = (Vec::new(), Vec::new(), false);
     for kind in WORKLOADS {
         for object in
             subject.cluster.list("apps/v1", kind, namespace.as_deref(), None, None, MAX_WORKLOADS).await?
@@ -135,6 +135,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             let reference = ObjectRef { uid, ..ObjectRef::new("apps/v1", kind, namespace.as_deref(), name) };
             let target = plan.target.clone();
             let workload = LiveTarget { cluster: subject.cluster.clone(), object, reference, target };
+            is_read |= reads != Reads::Never;
             match reads {
                 Reads::Never => continue,
                 Reads::Always if !all => others.push(workload.words()),
@@ -158,7 +159,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         let note = format!("{} will see the new values in about a minute", listed(&others, " and "));
         plan.blast.notes.push(note);
     }
-    if restarted.is_empty() && others.is_empty() {
+    if !is_read {
         plan.blast.notes.push("no Deployment, StatefulSet or DaemonSet reads this ConfigMap".into());
     }
     Ok(plan)
@@ -166,7 +167,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 
 /// Adds the restart of a workload, the check of its rollout, and the restart for undo.
 async fn restart(workload: &LiveTarget, at: &str, plan: &mut Plan) -> Result<()> {
-    let blast = workload.blast().await?;
+    let mut blast = workload.blast().await?;
+    workload.rollout_notes(&mut blast);
     let patch = |at: Value| Step::Patch {
         object: workload.reference.clone(),
         kind: PatchKind::Merge,

@@ -1,6 +1,7 @@
 //! `delete-pod` deletes one pod. Its controller creates another one.
 
-use super::{prelude::*, workload::budgets};
+use super::prelude::*;
+use super::workload::{budgets, short_lived_volumes};
 use crate::cluster::{ClusterError, JOBS};
 use crate::json::items;
 use crate::objects::{controller, diff_removed, is_live, pods_of, text};
@@ -73,8 +74,8 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             risk = Risk::High;
         }
     }
-    if items(&pod["spec"]["volumes"]).any(|volume| volume["emptyDir"].is_object()) {
-        blast.notes.push("the data in the pod's emptyDir volumes is lost".into());
+    for kind in short_lived_volumes(pod) {
+        blast.notes.push(format!("the data in the pod's {kind} volumes is lost"));
     }
     subject.cluster.delete(&subject.reference, None, true).await?;
     let grace = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30).min(3600) as u32;

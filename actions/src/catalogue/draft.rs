@@ -2,8 +2,8 @@
 //! The diff comes from a server-side dry run of the same step that the runner will run.
 
 use super::action::{PlanContext, PlanError, Result};
-use super::change;
 use super::workload::LiveTarget;
+use super::{change, loss};
 use crate::cluster::ClusterError;
 use crate::objects::{configured, diff};
 use futures::TryFutureExt;
@@ -51,11 +51,14 @@ impl Draft {
     }
 
     /// Returns the plan. Its undo steps restore exactly the changed fields, and remove added ones.
-    pub fn plan(self, context: PlanContext<'_>, subject: &LiveTarget) -> Result<Plan> {
+    pub fn plan(mut self, context: PlanContext<'_>, subject: &LiveTarget) -> Result<Plan> {
         let diff = diff(&subject.object, &self.after, self.about_replicas);
         if diff.is_empty() {
             let why = format!("the cluster would not change anything about {}", subject.words());
             return Err(PlanError::Nothing(why));
+        }
+        if loss::warn(&subject.reference, &subject.object, &self.after, &mut self.blast) {
+            self.risk = Risk::High;
         }
         let undo = match self.kind {
             PatchKind::Strategic => {

@@ -2,9 +2,8 @@
 
 use super::chosen::{chosen, counted};
 use super::prelude::*;
-use super::workload::budgets;
+use super::workload::{budgets, short_lived_volumes};
 use crate::cluster::{NODES, POD_EVICTIONS};
-use crate::json::items;
 use crate::objects::{controller, pods_to_move, text};
 use futures::future::try_join_all;
 use ledger::{Flow, Item, Target};
@@ -63,6 +62,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         return Err(PlanError::Invalid(format!("{}. Add --force to move them anyway", lost.join("; "))));
     }
     blast.notes.extend(lost);
+    // Like `kubectl drain`, do not demand --force for these volumes.
+    if pods.iter().any(|pod| short_lived_volumes(pod).contains(&"ephemeral")) {
+        blast.notes.push("the data in the ephemeral volumes of the pods is lost".into());
+    }
     let (mut steps, mut undo, mut diff, mut items) = (Vec::new(), Vec::new(), String::new(), Vec::new());
     let all = nodes.iter().zip(&names);
     let all: Vec<ObjectRef> =
@@ -109,10 +112,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 /// Describes which data and pods are lost when a drain moves these pods.
 /// Names no pods, because some readers of the request may not see their namespaces (G13).
 fn lost(pods: &[Value]) -> Vec<String> {
-    let has_empty_dir =
-        |pod: &Value| items(&pod["spec"]["volumes"]).any(|volume| volume["emptyDir"].is_object());
     let alone = pods.iter().filter(|pod| controller(pod).is_none()).count();
-    let emptied = pods.iter().filter(|pod| has_empty_dir(pod)).count();
+    let emptied = pods.iter().filter(|pod| short_lived_volumes(pod).contains(&"emptyDir")).count();
     let mut lost = Vec::new();
     match alone {
         0 => {}

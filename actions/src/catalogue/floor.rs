@@ -79,6 +79,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         ..Blast::default()
     };
     blast.facts.push(("Schedule".into(), format!("step {} of {}", index + 1, floors.last() + 1)));
+    // A person has approved the schedule with this warning, so a step needs no approval.
+    blast.notes.extend(super::loss::by_autoscaler(&subject.object));
     let verify = Verify {
         conditions: conditions(&subject, &object, &then, &mut blast.notes).await?,
         within_s: subject.rollout_within_s(due),

@@ -310,6 +310,7 @@ pub async fn impact(
             blast.notes.push(format!("{does} {name}"));
         }
         blast.notes.extend(new_powers(change));
+        super::loss::warn(object, before.as_ref().unwrap_or(&Value::Null), after, blast);
         if !WORKLOADS.contains(&kind) {
             continue;
         }

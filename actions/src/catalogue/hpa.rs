@@ -2,7 +2,7 @@
 
 use super::change::merge_patch;
 use super::hpa_facts::{bounds, facts, same_bounds};
-use super::prelude::*;
+use super::{loss, prelude::*};
 use crate::autoscaler::{self, FLOORS, Floors, PREVIOUS, RESOURCE, Study, Wish, study};
 use crate::cluster::{ClusterError, NODE_METRICS};
 use crate::objects::{diff, diff_new, diff_removed, text};
@@ -122,7 +122,11 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
         blast.notes.push(format!("Prometheus warns that data may be missing: {warning}"));
     }
     let from = if found.hpa.is_some() { format!(" from {before}") } else { String::new() };
-    let risk = if wanted.max < found.proposal.current.max { Risk::Medium } else { Risk::Low };
+    let mut risk = if wanted.max < found.proposal.current.max { Risk::Medium } else { Risk::Low };
+    if let Some(warning) = loss::by_autoscaler(&subject.object) {
+        loss::demand_approval(warning, &mut blast);
+        risk = Risk::High;
+    }
     let conditions = conditions(&subject, &object, wanted, &mut blast.notes).await?;
     let summary = format!("set HPA {} of {}{from} to {}", object.name, subject.words(), bounds(wanted));
     Ok(Plan {
@@ -325,6 +329,10 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
     plan.diff = diff(hpa, &after, true);
     plan.steps = vec![patch(body)];
     plan.undo = vec![patch(undo)];
+    if let Some(warning) = loss::by_autoscaler(&subject.object) {
+        loss::demand_approval(warning, &mut plan.blast);
+        plan.risk = Risk::High;
+    }
     plan.verify.conditions = conditions(&subject, &object, &then, &mut plan.blast.notes).await?;
     Ok(plan)
 }

@@ -26,6 +26,7 @@ mod hpa;
 mod hpa_facts;
 mod inject_delay;
 mod loaded;
+pub(crate) mod loss;
 mod manifest;
 mod parameter;
 mod pause;
@@ -48,7 +49,8 @@ mod workload;
 
 use crate::compute::compute;
 use crate::objects::{MAY_RUN, mask_object};
-use ledger::{Keys, Plan, Risk, Shown, changed_lines};
+use crate::secret::hide;
+use ledger::{Blast, Keys, Plan, Risk, Shown, changed_lines};
 use serde_json::Value;
 
 pub use action::{Action, PlanContext, PlanError, Result};
@@ -103,6 +105,9 @@ pub fn catalogue() -> Vec<&'static dyn Action> {
 pub fn shown(plan: &Plan, keys: &Keys) -> Shown {
     let mut shown = compute(plan.diff.len(), || plan.shown(keys, mask_object));
     shown.plan.parameters = without_files(&plan.action, &plan.parameters);
+    // Notes and facts can quote text from the cluster, such as the annotation `change-cause`.
+    let Blast { notes, facts, .. } = &mut shown.plan.blast;
+    notes.iter_mut().chain(facts.iter_mut().map(|(_, value)| value)).for_each(|text| *text = hide(text));
     if changed_lines(&plan.diff).iter().any(|line| line.starts_with('+') && line.contains(MAY_RUN)) {
         shown.plan.risk = Risk::High;
         shown.plan.blast.notes.push("a hidden value may be a command; check the value at its source".into());

@@ -86,6 +86,7 @@ async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
         blast
             .notes
             .insert(0, format!("a changed template is waiting: {} will be replaced", pods(blast.pods)));
+        blast.notes.extend(subject.harm_of_rollout());
     }
     let draft = Draft {
         summary: format!("resume rollouts of {}", subject.words()),

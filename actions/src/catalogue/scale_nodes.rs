@@ -173,6 +173,7 @@ fn blast(need: &NodesNeeded, now: u32, wanted: u32, days: u64) -> Blast {
     let mut blast = Blast { facts, ..Blast::default() };
     if wanted < now {
         blast.notes.push(format!("drains and removes {} of {now} nodes; their pods move", now - wanted));
+        blast.notes.push("the data in local and emptyDir volumes on these nodes is lost".to_string());
     } else if wanted < need.then {
         blast.notes.push("the forecast needs more nodes than this".to_string());
     }

@@ -34,6 +34,7 @@ pub async fn temporary(context: PlanContext<'_>, plan: Plan) -> Result<Plan, Pla
     let Some(lasts_s) = context.parameters["for_s"].as_u64().and_then(|time| u32::try_from(time).ok()) else {
         return Ok(plan);
     };
+    super::loss::check_temporary(&plan.blast).map_err(PlanError::Invalid)?;
     check_overlap(&context, &plan).await?;
     let paused = gitops::to_pause(context.cluster, &plan, context.request).await;
     let paused = paused.map_err(PlanError::Invalid)?;

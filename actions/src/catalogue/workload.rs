@@ -5,6 +5,7 @@ use crate::cluster::{
     CONTROLLER_REVISIONS, Cluster, ClusterError, DISRUPTION_BUDGETS, NODES, PODS, REPLICA_SETS, RbacResource,
     Readable,
 };
+use crate::json::items;
 use crate::objects::{Selector, pods_of, text};
 use crate::{cluster, host};
 use ledger::{Blast, Condition, ObjectRef, PatchKind, Plan, Target};
@@ -179,12 +180,26 @@ impl LiveTarget {
                     .into(),
             );
         }
-        if self.object["spec"]["strategy"]["type"] == "Recreate" {
-            blast.notes.push("strategy Recreate: all pods stop before new ones start".into());
-        }
         if self.is_paused() || self.updates_on_delete() {
             (blast.pods, blast.budgets) = (0, Vec::new());
         }
+        if blast.pods > 0 {
+            blast.notes.extend(self.harm_of_rollout());
+        }
+    }
+
+    /// Returns warnings about the outage and the lost data when a rollout replaces the pods.
+    pub fn harm_of_rollout(&self) -> Vec<String> {
+        let (name, mut notes) = (self.words(), Vec::new());
+        if self.object["spec"]["strategy"]["type"] == "Recreate" {
+            notes.push(format!("{name} has the strategy Recreate: all pods stop before new ones start"));
+        } else if self.reference.kind == "StatefulSet" && self.replicas() == 1 {
+            notes.push(format!("{name} has only one pod, which stops before the new one starts"));
+        }
+        for kind in short_lived_volumes(self.template()) {
+            notes.push(format!("the data in the {kind} volumes of {name} is lost"));
+        }
+        notes
     }
 
     /// Returns the conditions to verify after a change of the pod template.
@@ -270,6 +285,12 @@ impl DisruptionBudgets {
             pods.iter().any(selects).then(|| (text(budget, "/metadata/name"), allowed))
         })
     }
+}
+
+/// Returns the kinds of volumes of a pod or a pod template that Kubernetes deletes with the pod.
+pub fn short_lived_volumes(pod: &Value) -> Vec<&'static str> {
+    let has = |kind: &&str| items(&pod["spec"]["volumes"]).any(|volume| volume[*kind].is_object());
+    ["emptyDir", "ephemeral"].into_iter().filter(has).collect()
 }
 
 /// Returns `1 pod` or `6 pods`.

@@ -4,6 +4,7 @@ use super::change::FieldChange;
 use super::plan::Planner;
 use crate::catalogue::PlanError;
 use crate::cluster::ClusterError;
+use crate::json::items;
 use crate::objects::{WORKLOADS, controller, is_live, pods_of, text};
 use ledger::ObjectRef;
 use serde_json::Value;
@@ -12,13 +13,18 @@ use serde_json::Value;
 const MAX_PODS: u32 = 5_000;
 
 impl Planner<'_> {
-    /// Counts the pods that a `set` step affects.
+    /// Counts the pods that a `set` step affects, and warns of pods that it stops.
     pub async fn count_changed(
         &mut self,
         object: &ObjectRef,
         seen: &Value,
         changes: &[FieldChange],
     ) -> Result<(), PlanError> {
+        for warning in changes.iter().filter_map(|change| interruption(&object.kind, seen, change)) {
+            if !self.blast.notes.iter().any(|note| note == warning) {
+                self.blast.notes.push(warning.into());
+            }
+        }
         if object.kind == "Pod" {
             return self.count_all(object, seen).await;
         }
@@ -81,5 +87,50 @@ impl Planner<'_> {
         }
         let owned = &self.impact.owned[&pod.namespace];
         Ok(owned.iter().filter(|(owner, _)| *owner == wanted).map(|(_, uid)| uid.clone()).collect())
+    }
+}
+
+/// Returns a warning if Kubernetes stops pods or containers because of this change.
+fn interruption(kind: &str, object: &Value, change: &FieldChange) -> Option<&'static str> {
+    let field = change.prior().0;
+    let restarts = |container: &Value| {
+        let resources = format!("spec.containers.{}.resources.", text(container, "/name"));
+        field.starts_with(&resources)
+            && items(&container["resizePolicy"]).any(|policy| {
+                policy["restartPolicy"] == "RestartContainer"
+                    && field.ends_with(&text(policy, "/resourceName"))
+            })
+    };
+    match kind {
+        _ if !change.changes_something() => None,
+        "Node" if field.starts_with("metadata.labels") && change.old.is_some() => {
+            Some("DaemonSets that select the old label remove their pods from these nodes")
+        }
+        "Pod" if items(&object["spec"]["containers"]).any(restarts) => {
+            Some("the containers restart, because their resizePolicy is RestartContainer")
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_changed_node_label_and_a_resize_with_a_restart_get_a_warning() {
+        let warns = |kind: &str, path: &str| {
+            let policy = json!([{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]);
+            let containers = json!([{"name": "app", "resizePolicy": policy}]);
+            let mut object =
+                json!({"metadata": {"labels": {"tier": "a"}}, "spec": {"containers": containers}});
+            let keys: Vec<Value> = path.split('.').map(Value::from).collect();
+            let change = FieldChange::apply(&mut object, &keys, json!("2")).unwrap();
+            interruption(kind, &object, &change).is_some()
+        };
+        assert!(warns("Node", "metadata.labels.tier") && !warns("Node", "metadata.labels.new"));
+        assert!(warns("Pod", "spec.containers.app.resources.limits.cpu"));
+        assert!(!warns("Pod", "spec.containers.app.resources.limits.memory"));
     }
 }

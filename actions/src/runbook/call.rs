@@ -5,7 +5,7 @@ use super::plan::{ExpectedObject, Planner, present};
 use super::planned::{PlannedStep, Undo};
 use super::scope::Binding;
 use super::secret::MaskedValue;
-use crate::catalogue::{Kind, PlanContext, PlanError, Result};
+use crate::catalogue::{Kind, PlanContext, PlanError, Result, loss};
 use crate::cluster::ClusterError;
 use crate::objects::{diff_new, to_approve};
 use crate::{catalogue, host};
@@ -39,6 +39,7 @@ impl Planner<'_> {
                     return invalid(format!("{} {} does not exist", object.kind, object.name));
                 }
                 self.count_all(&object, &seen).await?;
+                loss::warn(&object, &seen, &Value::Null, &mut self.blast);
                 Ok(vec![PlannedStep::new(Step::Delete { object, grace_period_seconds: None })])
             }
             ("exec", [(None, pod), (None, command), rest @ ..]) => {

@@ -7,13 +7,13 @@ use super::planned::{PlannedStep, Undo, assemble};
 use super::scope::{Binding, VariableScope, reference_of};
 use super::secret::MaskedValue;
 use super::{Precondition, Runbook, Statement, change};
-use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, chosen, counted};
+use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, chosen, counted, loss};
 use crate::cluster::{ClusterError, Verb};
 use crate::objects::text;
 use crate::shorten::cut;
 use futures::future::BoxFuture;
 use ledger::{
-    Blast, Condition, Flow, Formula, ObjectRef, Plan, Step, Target, UndoWhen, Verify, has_placeholder,
+    Blast, Condition, Flow, Formula, ObjectRef, Plan, Risk, Step, Target, UndoWhen, Verify, has_placeholder,
     placeholder,
 };
 use serde_json::{Value, json};
@@ -70,6 +70,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         return Err(PlanError::Nothing("the runbook would change nothing".into()));
     }
     if let Some(time) = &runbook.lasts {
+        loss::check_temporary(&planner.blast).map_err(PlanError::Invalid)?;
         let condition = Condition::Live { until: None, fails: None, show: None };
         planned.push(PlannedStep::new(wait(condition, planner.seconds(time).await?)));
     }
@@ -85,6 +86,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         blast.facts.push(counted(&target.kind, 1));
     }
     blast.facts.extend(all.facts);
+    let risk = if blast.with_person.is_some() { Risk::High } else { runbook.risk };
     Ok(Plan {
         action: runbook.name.clone(),
         parameters: context.parameters.clone(),
@@ -96,7 +98,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         steps: all.steps,
         diff: all.diff,
         blast,
-        risk: runbook.risk,
+        risk,
         prior: all.prior,
         undo: all.undo,
         flow: Flow {
@@ -361,6 +363,8 @@ impl Planner<'_> {
             changes: Vec::new(),
         });
         let can_dry_run = self.can_dry_run && draft.changes.is_empty() && !draft.is_new;
+        // Leave out volumes: a runbook that sets their reclaim policy means to delete them.
+        let before = matches!(object.kind.as_str(), "StatefulSet" | "Node").then(|| draft.now.clone());
         let mut changes = Vec::new();
         for (path, keys, new) in wanted {
             let change = FieldChange::apply(&mut draft.now, &keys, new);
@@ -378,6 +382,9 @@ impl Planner<'_> {
         let steps = steps.map_err(PlanError::Invalid)?;
         if !is_new {
             self.count_changed(&object, &seen, &changes).await?;
+            if let Some(before) = &before {
+                loss::warn(&object, before, &seen, &mut self.blast);
+            }
         }
         for step in &steps {
             if let Step::Patch { object, kind, body } = step

@@ -303,6 +303,27 @@ pub(super) fn has_values(step: &Step, seen: &Value) -> bool {
     }
 }
 
+/// Returns true if the object has at least one value that a patch wrote, and that `undo` restores.
+pub(super) fn has_some_values(step: &Step, undo: &Step, seen: &Value) -> bool {
+    fn remains(seen: &Value, wrote: &Value, undo: &Value) -> bool {
+        match wrote {
+            Value::Object(fields) => fields.iter().any(|(name, wrote)| {
+                // `null` in a patch removes all fields below it.
+                let undo = if undo.is_null() { Some(undo) } else { undo.get(name) };
+                undo.is_some_and(|undo| remains(&seen[name], wrote, undo))
+            }),
+            Value::Array(all) if all.iter().all(|item| item.get("name").is_some()) => {
+                all.iter().any(|wrote| {
+                    let named = |list| items(list).find(|item| item["name"] == wrote["name"]);
+                    named(seen).zip(named(undo)).is_some_and(|(seen, undo)| remains(seen, wrote, undo))
+                })
+            }
+            _ => contains(seen, wrote) && !contains(seen, undo),
+        }
+    }
+    matches!((step, undo), (Step::Patch { body, .. }, Step::Patch { body: undo, .. }) if remains(seen, body, undo))
+}
+
 /// Returns true if a value has all wanted fields with their values. List items are matched by name.
 pub(super) fn contains(seen: &Value, wanted: &Value) -> bool {
     match (seen, wanted) {

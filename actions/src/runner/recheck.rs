@@ -164,7 +164,9 @@ impl Attempt<'_> {
             ledger: Some(&self.runner.ledger),
         };
         let mut anew = action.plan(context).await?;
-        if anew.has_digest(&request.digest, self.runner.ledger.keys()) {
+        // The digest does not cover warnings, such as that the same change now deletes volumes.
+        let has_new_danger = anew.blast.with_person.is_some() && plan.blast.with_person.is_none();
+        if !has_new_danger && anew.has_digest(&request.digest, self.runner.ledger.keys()) {
             return Ok(Recheck::Holds(seen));
         }
         // Otherwise the second of two rollbacks would return to the broken release.

@@ -30,8 +30,8 @@ enum Now {
     Untouched,
     /// The object must not be restored, for this reason.
     Changed(String),
-    /// The object cannot be read, for this reason.
-    Unreadable(String),
+    /// The change remains, and Petrel cannot undo it, for this reason.
+    Stuck(String),
     /// It is unknown whether this run's last step has changed the object.
     Unclear(String),
 }
@@ -117,9 +117,8 @@ impl Attempt<'_> {
                 0 => messages::not_undone(plan, &self.records, &because, &reasons),
                 count => messages::undone_in_part(plan, &self.records, &because, count, &reasons),
             };
-            // Nobody watches the end of a temporary change. Only this result calls people.
-            let is_left = has_failed && self.must_undo();
-            return Ok(Exit::Ended(if is_left { Ended::Unknown(note) } else { Ended::Failed(note) }));
+            // Only the result `Unknown` calls people and fires an alert.
+            return Ok(Exit::Ended(if has_failed { Ended::Unknown(note) } else { Ended::Failed(note) }));
         }
         // Wait for the sync, but ignore its result, because some applications are never in sync.
         let resumed: Vec<Condition> = done.iter().filter_map(gitops::has_synced).collect();
@@ -199,7 +198,7 @@ impl Attempt<'_> {
                             Undone::Needless(format!("{} was not changed by this run", name(step)))
                         }
                         Now::Changed(why) => Undone::Refused(why),
-                        Now::Unreadable(why) => Undone::Failed(why),
+                        Now::Stuck(why) => Undone::Failed(why),
                         Now::Unclear(why) => Undone::Unknown(why),
                     };
                     if self.record(Phase::Undo, index).is_some() {
@@ -256,7 +255,7 @@ impl Attempt<'_> {
             ObjectState::Missing => return Ok(Now::Missing),
             ObjectState::Unreadable(why) if unclear => return Ok(Now::Unclear(why)),
             ObjectState::Unreadable(why) => {
-                return Ok(Now::Unreadable(format!("{what} cannot be read ({why})")));
+                return Ok(Now::Stuck(format!("{what} cannot be read ({why})")));
             }
         };
         if let Some(fault) = self.plan().fault() {
@@ -281,6 +280,11 @@ impl Attempt<'_> {
             match (is_same, newest.is_some_and(|wrote| effect::has_values(wrote, &seen))) {
                 (true, true) => return Ok(Now::Unchanged(seen)),
                 (true, false) if effect::has_values(step, &seen) => return Ok(Now::Untouched),
+                (_, false) if newest.is_some_and(|wrote| effect::has_some_values(wrote, step, &seen)) => {
+                    return Ok(Now::Stuck(format!(
+                        "somebody has changed some of the temporary values of {what}, and the others remain. Restore only those"
+                    )));
+                }
                 // The object was deleted, and a new one of the same name does not have the change.
                 (false, false) if effect::has_values(step, &seen) => return Ok(Now::Missing),
                 _ => {}

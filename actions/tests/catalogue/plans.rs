@@ -28,11 +28,66 @@ async fn scale_plans_an_absolute_number() {
 }
 
 #[tokio::test]
+async fn a_scale_that_deletes_volume_claims_needs_a_person_and_cannot_be_temporary() {
+    let environment = Environment::shop().await;
+    let claim = json!({"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
+    let template = environment.object("StatefulSet", "db")["spec"]["template"].clone();
+    environment.practice.apply(json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "cache", "namespace": "shop"},
+        "spec": {"replicas": 3, "serviceName": "cache", "selector": {"matchLabels": {"app": "cache"}},
+            "template": {"metadata": {"labels": {"app": "cache"}}, "spec": template["spec"]}, "volumeClaimTemplates": [claim],
+            "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete", "whenDeleted": "Retain"}}}));
+    environment.practice.settled().await;
+    let plan = environment.plan("scale sts/cache 1").await.unwrap();
+    let warning = "StatefulSet cache deletes the volume claims of 2 pods, with all their data";
+    assert_eq!((plan.risk, plan.blast.with_person.as_deref()), (ledger::Risk::High, Some(warning)));
+    for line in ["scale sts/cache 1 --for 10s", "scale sts/cache 4 --for 10s"] {
+        let refused = environment.plan(line).await.unwrap_err().to_string();
+        assert!(refused.starts_with("this change cannot be temporary"), "{refused}");
+    }
+}
+
+#[tokio::test]
+async fn config_set_and_resume_warn_of_an_outage_and_of_lost_data() {
+    let environment = Environment::shop().await;
+    let metadata = json!({"name": "web", "namespace": "shop"});
+    environment
+        .practice
+        .apply(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"A": "1"}}));
+    let set = |pointer: &str, value| environment.set("Deployment", "web", pointer, value);
+    set("/spec/strategy", json!({"type": "Recreate"}));
+    set("/spec/template/spec/volumes", json!([{"name": "cache", "emptyDir": {}}]));
+    set("/spec/template/spec/containers/0/envFrom", json!([{"configMapRef": {"name": "web"}}]));
+    environment.practice.settled().await;
+    let notes = async |line: &str| environment.plan(line).await.unwrap().blast.notes.join("; ");
+    let found = notes("config-set cm/web A=2").await;
+    assert!(found.contains("Recreate") && found.contains("emptyDir"), "{found}");
+    set("/spec/paused", json!(true));
+    environment.release("Deployment", "web", "registry.example/web:6").await;
+    let found = notes("config-set cm/web A=2").await;
+    assert_eq!(found, "Deployment web does not roll out, so its pods keep the old values");
+    assert!(notes("resume deploy/web").await.contains("Recreate"));
+}
+
+#[tokio::test]
 async fn rollback_restores_the_previous_revision() {
     let environment = Environment::shop().await;
     environment.release("Deployment", "checkout", "registry.example/checkout:1.42").await;
     plan_snapshot!("rollback", environment, "rollback deploy/checkout");
     plan_snapshot!("rollback_to", environment, "rollback deploy/checkout --to 1");
+}
+
+#[tokio::test]
+async fn a_rollback_hides_secrets_in_the_cause_of_a_revision() {
+    let environment = Environment::shop().await;
+    let cause = json!({"kubernetes.io/change-cause": "kubectl set env DB_PASSWORD=hunter2hunter2"});
+    environment.set("Deployment", "checkout", "/metadata/annotations", cause);
+    for image in ["registry.example/checkout:1.42", "registry.example/checkout:1.43"] {
+        environment.release("Deployment", "checkout", image).await;
+    }
+    let plan = environment.plan("rollback deploy/checkout").await.unwrap();
+    let shown = actions::catalogue::shown(&plan, &ledger::private::test_keys()).plan;
+    let facts = format!("{:?}", shown.blast.facts);
+    assert!(facts.contains("kubectl set env") && !facts.contains("hunter2"), "{facts}");
 }
 
 #[tokio::test]

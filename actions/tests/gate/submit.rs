@@ -5,7 +5,7 @@ use crate::runbook::write::{at, call, define, runbook, set, text, value};
 use actions::catalogue::load_runbooks;
 use actions::gate::{Explanation, Submitted};
 use actions::runbook::{Runbook, Statement};
-use ledger::{Decision, Refusal, Related, RequestState, Target, Verdict};
+use ledger::{Ask, Decision, Refusal, Related, RequestId, RequestState, Target, Verdict};
 use serde_json::json;
 use std::sync::{
     Arc,
@@ -196,8 +196,12 @@ async fn a_repeated_key_returns_the_request_without_a_new_plan() {
     let the_ask = ask("console:joe", "restart", "checkout", json!({}));
     let first = env.request(the_ask.clone()).await;
     env.practice.clone().stop().await;
-    let again = env.gate.submit(the_ask, &Related::Nothing, env.now).await.unwrap();
+    let typed = Related::Line(RequestId::new());
+    let again = env.gate.submit(the_ask.clone(), &typed, env.now).await.unwrap();
     assert_eq!(again, Submitted::Request { request: Box::new(env.stored(first.id).await), fresh: false });
+    let other = Ask { key: the_ask.key, ..ask("console:joe", "restart", "cart", json!({})) };
+    let other = env.gate.submit(other, &typed, env.now).await.unwrap();
+    assert!(matches!(other, Submitted::Refused(_)), "the key belongs to another command: {other:?}");
 }
 
 #[tokio::test]

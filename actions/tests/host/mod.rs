@@ -114,8 +114,12 @@ impl Machine {
 }
 
 fn generate_key(kind: &str, file: &Path) {
-    let done =
-        Command::new("ssh-keygen").args(["-q", "-N", "", "-t", kind, "-f"]).arg(file).status().unwrap();
+    // A longer RSA key takes seconds to create. Other kinds ignore the length.
+    let done = Command::new("ssh-keygen")
+        .args(["-q", "-N", "", "-b", "2048", "-t", kind, "-f"])
+        .arg(file)
+        .status()
+        .unwrap();
     assert!(done.success());
 }
 

@@ -185,6 +185,19 @@ async fn a_rollback_returns_to_a_release_from_the_time_of_a_temporary_change_wit
 }
 
 #[tokio::test]
+async fn a_temporary_change_that_partly_remains_ends_as_unknown() {
+    let env = Environment::new("runner_partly_remains").await;
+    env.deployment("checkout", 1).await;
+    let _runner = env.runner("w1").await;
+    let temporary = env.ask("set-resources deploy/checkout --limits cpu=7,memory=3Gi --for 1h").await;
+    super::steps::paused(&env, temporary).await;
+    env.ends(env.ask("set-resources deploy/checkout --limits cpu=6").await, RequestState::Succeeded).await;
+    env.cancel(temporary).await;
+    let note = env.ends(temporary, RequestState::Unknown).await;
+    assert!(note.contains("Not undone: somebody has changed some of the temporary values"), "{note}");
+}
+
+#[tokio::test]
 async fn the_second_of_two_rollbacks_does_not_return_to_the_broken_release() {
     let env = Environment::new("runner_two_rollbacks").await;
     env.deployment("checkout", 2).await;
@@ -202,6 +215,25 @@ async fn the_second_of_two_rollbacks_does_not_return_to_the_broken_release() {
         assert!(note.starts_with("no longer needed: "), "{note}");
     }
     assert_eq!(env.image("checkout"), good);
+}
+
+#[tokio::test]
+async fn a_new_warning_that_needs_a_person_needs_a_new_approval() {
+    let env = Environment::new("runner_new_danger").await;
+    env.deployment("checkout", 1).await;
+    let runner = env.runner("w1").await;
+    for line in ["set-image deploy/checkout app=shop/app:2", "rollback deploy/checkout"] {
+        env.ends(env.ask(line).await, RequestState::Succeeded).await;
+    }
+    runner.stop().await;
+    let id = env.ask_with("rollback deploy/checkout", |plan| plan.blast.with_person = None).await;
+    let mut labelled = env.get("Deployment", "checkout").expect("it");
+    labelled["metadata"]["labels"]["team"] = json!("shop");
+    env.practice.apply(labelled);
+    let _runner = env.runner("w2").await;
+    let view = env.until(id, &[RequestState::Awaiting]).await;
+    assert_ne!(view.request.state, RequestState::Succeeded);
+    assert_eq!(env.image("checkout"), "shop/app:1");
 }
 
 #[tokio::test]

@@ -90,7 +90,7 @@ impl App {
 /// Whether an active incident has neither a running rule nor a person who has taken it over.
 fn is_unattended(incident: &Incident, handling: &Handling, silences: &[Silence], now: Timestamp) -> bool {
     incident.active > 0
-        && incident.taken.is_none()
+        && incident.attended_by().is_none()
         && handling.course.is_none()
         && !is_silenced(handling, silences, now)
 }

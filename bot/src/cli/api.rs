@@ -21,6 +21,11 @@ pub fn accepted((status, answer): (StatusCode, Value)) -> Result<Value> {
     Ok(answer)
 }
 
+/// Whether a later call may succeed after a response with this status.
+pub fn is_temporary(status: StatusCode) -> bool {
+    status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS
+}
+
 pub struct PetrelClient {
     http: reqwest::Client,
     base: String,
@@ -41,6 +46,26 @@ impl PetrelClient {
 
     pub async fn get(&self, path: &str) -> Result<(StatusCode, Value)> {
         self.call(self.http.get(format!("{}{path}", self.base))).await
+    }
+
+    /// Reads a request. Waits while Petrel is away, because the request continues afterwards. Fails
+    /// if Petrel refuses the call, for example because the token has expired.
+    pub async fn request(&self, id: &str) -> Result<Value> {
+        let mut has_warned = false;
+        loop {
+            match self.get(&format!("/requests/{id}")).await {
+                Ok(answer) if !is_temporary(answer.0) => {
+                    return accepted(answer)
+                        .with_context(|| format!("cannot read request {id}, which may still run"));
+                }
+                _ if has_warned => {}
+                _ => {
+                    eprintln!("Petrel does not answer; still waiting");
+                    has_warned = true;
+                }
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
     }
 
     pub async fn upload(&self, path: &str, file: Vec<u8>) -> Result<(StatusCode, Value)> {
@@ -88,5 +113,24 @@ impl PetrelClient {
             Some(answer) => answer,
             None => bail!("the command was not sent"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn waiting_for_a_request_ends_when_the_token_has_expired() {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let base = format!("http://{}", listener.local_addr().unwrap());
+        let refuse = || async { (StatusCode::UNAUTHORIZED, r#"{"title": "No valid API token"}"#) };
+        let router: axum::Router = axum::Router::new().fallback(refuse);
+        tokio::spawn(async move { axum::serve(listener, router).await });
+        let http = reqwest::Client::builder().no_proxy().build().unwrap();
+        let api = PetrelClient { http, base, token: "expired".into() };
+        let why = format!("{:#}", api.request("1").await.unwrap_err());
+        assert!(why.contains("which may still run: No valid API token"), "{why}");
     }
 }

@@ -1,7 +1,7 @@
 //! `petrel approve-gate` lets a pipeline wait for an approval. `petrel approval` verifies the
 //! proof.
 
-use super::api::{PetrelClient, accepted};
+use super::api::{PetrelClient, accepted, is_temporary};
 use super::{configured::Configured, output::print};
 use crate::{interfaces::api::proof, workers::checkpoint};
 use anyhow::{Context, Result, bail, ensure};
@@ -89,7 +89,7 @@ impl GateArgs {
         let mut failures = 0;
         while approval["state"] == "waiting" {
             match api.get(&format!("/approvals/{id}?wait=50")).await {
-                Ok(answer) if !answer.0.is_server_error() => (approval, failures) = (accepted(answer)?, 0),
+                Ok(answer) if !is_temporary(answer.0) => (approval, failures) = (accepted(answer)?, 0),
                 answer if failures == MAX_FAILURES => bail!("Petrel has stopped responding: {answer:?}"),
                 _ => {
                     failures += 1;

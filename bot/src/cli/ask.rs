@@ -73,22 +73,33 @@ fn is_switch(word: &str) -> bool {
 
 impl CallArgs {
     /// Exit code 0: Petrel answered, or the request succeeded. Without `--wait`, an unfinished
-    /// request counts as success. Exit code 1: the request did not succeed. Exit code 2: Petrel
-    /// refused the command.
+    /// request counts as success. Exit code 1: the request did not succeed, or its result is not
+    /// known. Exit code 2: Petrel refused the command.
     pub async fn send(self, body: &Value) -> Result<ExitCode> {
         let api = PetrelClient::new(&self.url)?;
         let key = self.key.clone().unwrap_or_else(|| ledger::RequestId::new().to_string());
-        let (status, mut answer) = api.ask(&key, body).await?;
+        let answered = api.ask(&key, body).await;
+        if !answered.as_ref().is_ok_and(|(status, _)| !status.is_server_error()) {
+            eprintln!(
+                "If Petrel has received the command, it may run. To repeat it safely, put --key {key} before it."
+            );
+        }
+        let (status, mut answer) = answered?;
         if !status.is_success() {
             let text = |name| answer[name].as_str().unwrap_or_default();
             eprintln!("{}\n{}", text("title"), text("detail"));
-            return Ok(ExitCode::from(2));
+            return Ok(ExitCode::from(if status.is_server_error() { 1 } else { 2 }));
         }
         if answer["request"].is_null() {
             self.show(&answer, &answer["card"])?;
             return Ok(ExitCode::SUCCESS);
         }
         let id = answer["request"]["id"].as_str().context("the answer has no request id")?.to_string();
+        if self.wait && answer["request"]["done"] == false {
+            eprintln!(
+                "Request {id} continues if you stop waiting. To wait again, put --key {key} before the command."
+            );
+        }
         let mut shown = String::new();
         while self.wait && answer["request"]["done"] == false {
             let card: Card = serde_json::from_value(answer["request"]["card"].clone())
@@ -99,12 +110,7 @@ impl CallArgs {
                 shown = line;
             }
             tokio::time::sleep(POLL).await;
-            // Ignore failed calls: the request continues even if a replica stops.
-            if let Ok((status, request)) = api.get(&format!("/requests/{id}")).await
-                && status.is_success()
-            {
-                answer["request"] = request;
-            }
+            answer["request"] = api.request(&id).await?;
         }
         self.show(&answer, &answer["request"]["card"])?;
         Ok(match answer["request"]["state"].as_str() {

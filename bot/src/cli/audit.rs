@@ -106,7 +106,7 @@ fn report(found: &AuditResult, checkpoints: &[Checkpoint], keyed: bool) {
         (0, _) => println!(
             "compared with no checkpoint, so missing newest entries or a replaced log would not be noticed"
         ),
-        (n, true) => println!("compared with {}; their signatures are valid", count(n, "checkpoint")),
+        (n, true) => println!("compared with {}; their signatures were checked", count(n, "checkpoint")),
         (n, false) => {
             println!(
                 "compared with {}; their signatures were not checked, because there is no key: use --key",

@@ -194,13 +194,20 @@ impl ConfigLocation {
         format!("{}-clusters", objects_of(&self.release))
     }
 
-    /// Checks the name of a new cluster. Fails if another cluster already uses it.
+    /// Checks the name of a new cluster. Fails if another cluster already uses it, or if the Helm
+    /// release does not exist.
     async fn ensure_free(&self, name: &str) -> Result<()> {
         let Some(cluster) = self.cluster()? else {
             return ensure_free(&self.configured.config, self.folder(), name);
         };
         let config =
             account::text(&cluster, &self.namespace, &objects_of(&self.release), "petrel.toml").await?;
+        ensure!(
+            !config.is_empty(),
+            "the namespace {} has no Helm release {} of Petrel; check --helm, --namespace and --release",
+            self.namespace,
+            self.release
+        );
         ensure!(!has_cluster(&config, name), "this release already has a cluster {name}; use another name");
         Ok(())
     }

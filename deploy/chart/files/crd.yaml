@@ -663,7 +663,7 @@ spec:
                     - target
                     type: object
                   karpenter-scale:
-                    description: Change the number of nodes in a static pool of Karpenter
+                    description: Set the size of a static Karpenter pool; removed nodes lose their data
                     properties:
                       nodes:
                         description: Wanted number of nodes
@@ -708,7 +708,7 @@ spec:
                     - target
                     type: object
                   node-remove:
-                    description: Move the pods off nodes, and delete the nodes (Cluster API or Karpenter)
+                    description: Drain nodes, and delete them with their disks (Cluster API or Karpenter)
                     properties:
                       force:
                         description: Also evict pods that have emptyDir data or no controller
@@ -985,11 +985,10 @@ spec:
                     properties:
                       effect:
                         default: NoSchedule
-                        description: What happens to pods
+                        description: What happens to new pods; `drain` moves running ones
                         enum:
                         - NoSchedule
                         - PreferNoSchedule
-                        - NoExecute
                         type: string
                       key:
                         description: Name of the taint, such as dedicated

@@ -77,8 +77,8 @@ pub fn react<'a>(situation: Situation<'a>) -> Reaction<'a> {
     if let Some(node) = situation.hidden_by {
         return rest(Reason::HiddenBy(node.to_string()));
     }
-    if let Some((by, _)) = &situation.incident.taken {
-        return rest(Reason::TakenOver { by: by.clone() });
+    if let Some(by) = situation.incident.attended_by() {
+        return rest(Reason::TakenOver { by: by.to_string() });
     }
     let (proposal, alone) = match situation.verdict {
         RuleVerdict::Not => return rest(Reason::DoesNotApply),

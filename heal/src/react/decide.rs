@@ -137,13 +137,33 @@ impl Decider<'_> {
                 let reasons: Vec<String> = with_person.iter().map(Reason::to_string).collect();
                 let with_person = (!reasons.is_empty()).then(|| reasons.join("; "));
                 match self.course(rule, alert, proposal, with_person).begin(now) {
-                    Next::Go(course) => self.start(course, brake, judgement),
+                    Next::Go(course) => match self.inherited().filter(|_| !course.only_notifies()) {
+                        Some(why) => {
+                            let note = Some(format!("rule \"{rule}\" waits: {why}"));
+                            let change = self.change(Handling { note, ..handling }, RETRY);
+                            HealingDecision::Wait(HealingChange { brake: changed_brake, ..change })
+                        }
+                        None => self.start(course, brake, judgement),
+                    },
                     Next::Over(_) => {
                         let rests = Some(format!("rule \"{rule}\" has no steps"));
                         HealingDecision::Wait(self.change(Handling { rests, ..handling }, IDLE))
                     }
                 }
             }
+        }
+    }
+
+    /// Describes the decision of a person that the incident has inherited. It stops requests, but
+    /// no notifications.
+    fn inherited(&self) -> Option<String> {
+        let incident = &self.state.incident;
+        match &incident.taken {
+            Some((by, _)) => Some(format!("{by} took over an earlier incident, and the problem is back")),
+            None if incident.denied => {
+                Some("a fix for an earlier incident was denied; take over and hand back to ask again".into())
+            }
+            None => None,
         }
     }
 

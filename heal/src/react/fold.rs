@@ -114,7 +114,8 @@ fn apply_events(
 struct FoldBatch {
     alerts: HashMap<Fingerprint, Alert>,
     incidents: HashMap<IncidentId, Incident>,
-    open: HashMap<Group, IncidentId>,
+    /// The newest incident of each group. It may have ended.
+    last: HashMap<Group, IncidentId>,
     changed_alerts: BTreeMap<Fingerprint, ChangedAlert>,
     changed_incidents: BTreeSet<IncidentId>,
     /// New incidents, each with its first event.
@@ -131,7 +132,7 @@ struct ChangedAlert {
 impl FoldBatch {
     fn new(alerts: Vec<Alert>, incidents: Vec<Incident>) -> FoldBatch {
         FoldBatch {
-            open: incidents.iter().map(|incident| (incident.group.clone(), incident.id)).collect(),
+            last: incidents.iter().map(|incident| (incident.group.clone(), incident.id)).collect(),
             alerts: alerts.into_iter().map(|alert| (alert.fingerprint, alert)).collect(),
             incidents: incidents.into_iter().map(|incident| (incident.id, incident)).collect(),
             ..FoldBatch::default()
@@ -142,20 +143,16 @@ impl FoldBatch {
     fn apply(&mut self, alert: Alert, change: Change, group: Group, firing: Option<Event>, now: Timestamp) {
         let own =
             alert.incident.and_then(|id| self.incidents.get(&id)).filter(|incident| incident.end.is_none());
-        let open = own.or_else(|| self.incidents.get(self.open.get(&group)?)).cloned();
+        let last = own.or_else(|| self.incidents.get(self.last.get(&group)?)).cloned();
         let fresh = IncidentId::new();
-        let (alert, incident) = assign_to_incident(alert, change, open, group, fresh, now);
+        let (alert, incident) = assign_to_incident(alert, change, last, group, fresh, now);
         if let Some(incident) = incident {
             if incident.id == fresh
                 && let Some(event) = &firing
             {
                 self.opened.insert(fresh, event.clone());
             }
-            if incident.end.is_some() {
-                self.open.remove(&incident.group);
-            } else {
-                self.open.insert(incident.group.clone(), incident.id);
-            }
+            self.last.insert(incident.group.clone(), incident.id);
             self.changed_incidents.insert(incident.id);
             self.incidents.insert(incident.id, incident);
         }

@@ -158,11 +158,14 @@ fn follow_up(
             Next::Over(HealingResult::Ineffective)
         }
         // A person has taken over the incident, so do not start another step.
-        Next::Go(next) if state.incident.taken.is_some() && next != *course => {
+        Next::Go(next) if state.incident.attended_by().is_some() && next != *course => {
             Next::Over(if next.acted { HealingResult::Ineffective } else { HealingResult::NotDone })
         }
         next => next,
     };
+    if let (StepEvent::RequestEnded { view, .. }, Next::Over(HealingResult::NotDone)) = (&event, &next) {
+        state.incident.denied |= view.request.state == RequestState::Denied;
+    }
     let group = state.incident.group.clone();
     let change = match next {
         Next::Go(next) => {

@@ -289,6 +289,7 @@ mod tests {
             active: 0,
             names: ["HighErrorRate".to_string()].into(),
             taken: None,
+            denied: false,
             escalated: None,
             healings: Vec::new(),
             end: None,

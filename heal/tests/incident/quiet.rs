@@ -19,6 +19,10 @@ fn a_silence_covers_matching_events_until_it_ends() {
     assert!(silence.covers(&event, at(0)) && silence.covers(&event, at(599)));
     assert!(!silence.covers(&event, at(600)) && !silence.covers(&event, at(-1)));
     assert!(!silence.covers(&firing("A", "cart", 0), at(0)));
+    let mut twin = Group::of(&event);
+    let Group::Workload { workload, .. } = &mut twin else { panic!("no workload: {twin:?}") };
+    workload.kind = "StatefulSet".into();
+    assert_ne!(Matcher::of(&twin), silence.matcher, "another kind of workload with the same name");
     stored(&silence);
 }
 

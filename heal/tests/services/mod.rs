@@ -99,7 +99,8 @@ impl Environment {
     async fn ask(&self, line: &str) -> Result<RequestId, String> {
         let words: Vec<&str> = line.split(' ').collect();
         let action = action(words[0]).expect("a runbook");
-        let (named, parameters) = action.parse(&action.command().get_matches_from(&words))?;
+        let matches = action.command().try_get_matches_from(&words).map_err(|error| error.to_string())?;
+        let (named, parameters) = action.parse(&matches)?;
         let (cluster, namespace) = ("prod".into(), Some("default".into()));
         let ask = Ask {
             key: RequestId::new().to_string(),

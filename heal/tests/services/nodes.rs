@@ -138,6 +138,7 @@ async fn what_cannot_work_is_refused_before_anything_changes() {
         ("karpenter-scale spot --nodes 3", "This pool is not static"),
         ("label node/nobody --key tier --value fast", "does not exist"),
         ("taint node/nobody --key dedicated", "does not exist"),
+        ("taint node/nobody --key dedicated --effect NoExecute", "NoExecute"),
         ("cordon node/nobody", "does not exist"),
         ("uncordon node/nobody", "does not exist"),
         ("restart-pods pod/nobody", "does not exist"),

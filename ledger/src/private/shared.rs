@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 /// Options that make the tests' server fast. It may lose data if the machine crashes.
 const FAST: &str = "-c fsync=off -c synchronous_commit=off -c full_page_writes=off \
-                    -c wal_level=minimal -c max_wal_senders=0";
+                    -c wal_level=minimal -c max_wal_senders=0 -c shared_preload_libraries=plpgsql";
 
 /// Returns a hash that changes with the schema, the permissions and the statistics of a database,
 /// and when a table becomes large. `xmin` changes with every update of a row.

@@ -51,6 +51,18 @@ async fn a_cluster_is_added_to_a_running_petrel_with_an_account_of_its_own() {
     })
     .await;
 
+    // Without the chart's ConfigMap, no Petrel would read the credentials.
+    let mut petrel = Command::new(program("petrel"));
+    petrel.args(["cluster", "add", "staging", "--context", "other", "--helm", "other"]);
+    let refused = petrel.env("KUBECONFIG", &other.kubeconfig).output().await.expect("petrel");
+    let why = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && why.contains("has no Helm release petrel"), "{why}");
+    let of_chart = json!({
+        "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "petrel", "namespace": "petrel"},
+        "data": {"petrel.toml": "[server]"},
+    });
+    other.apply(&of_chart, false).await.expect("the chart's ConfigMap");
+
     // This account may only read. Its Secret is in the place where the Helm chart looks for it.
     let said = add(
         &["staging", "--context", "other", "--read-only", "--label", "production=false", "--helm", "other"],

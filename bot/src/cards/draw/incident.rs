@@ -48,7 +48,8 @@ pub fn incident(
         ));
     }
     if let Some((by, at)) = &incident.taken {
-        fields.push(("Taken over by".to_string(), format!("{by}, {}", time(*at))));
+        let earlier = if incident.attended_by().is_some() { "" } else { ", in an earlier incident" };
+        fields.push(("Taken over by".to_string(), format!("{by}, {}{earlier}", time(*at))));
     }
     if let Some(to) = &incident.escalated {
         fields.push(("Escalated to".to_string(), to.clone()));
@@ -239,7 +240,7 @@ fn tone(incident: &Incident, handling: &Handling, fix: Fix) -> Tone {
         (Some(_), _) => Tone::Good,
         (None, Some(course)) if matches!(course.task, Task::Ask { .. }) && !is_approved(fix) => Tone::Waiting,
         (None, Some(_)) => Tone::Working,
-        (None, None) if incident.taken.is_some() => Tone::Working,
+        (None, None) if incident.attended_by().is_some() => Tone::Working,
         (None, None) if incident.escalated.is_some() => Tone::Urgent,
         (None, None) => Tone::Bad,
     }
@@ -331,11 +332,13 @@ fn buttons(incident: &Incident) -> Vec<Button> {
     if incident.end.is_some() {
         return vec![details];
     }
-    let take = match incident.taken {
-        None => Button::new("take", "Take over", "plain"),
-        Some(_) => Button::new("give-back", "Hand back", "plain"),
-    };
-    vec![take, Button::new("silence", "Silence for 1 h", "plain"), details]
+    // An inherited takeover has both buttons.
+    let take = incident.attended_by().is_none().then(|| Button::new("take", "Take over", "plain"));
+    let back = incident.taken.is_some().then(|| Button::new("give-back", "Hand back", "plain"));
+    take.into_iter()
+        .chain(back)
+        .chain([Button::new("silence", "Silence for 1 h", "plain"), details])
+        .collect()
 }
 
 /// Omits the time since the start, because chats do not update it.

@@ -21,7 +21,7 @@ use ledger::{Actor, Decided, Person, Refusal, RequestFilter, RequestId, RequestS
 /// Executes one command.
 ///
 /// A change returns a request, a query returns a card. Calls with the same `Idempotency-Key` create
-/// only one request, so clients can safely retry them.
+/// only one request, so clients can safely retry them. A different command with a used key is refused.
 #[utoipa::path(
     post, path = "/api/v1/ask", request_body = AskBody,
     params(("Idempotency-Key" = Option<String>, Header, description = "Up to 150 printable characters")),
@@ -52,6 +52,13 @@ pub(super) async fn ask(
     let reply = answer_line(&app, id, &actor, None, &key, &line, Timestamp::now()).await?;
     match reply {
         Reply::Request(request) => {
+            // The caller may have lost the right to read since the first call with this key.
+            if request.id != id && request.ask.key == key && request.state != RequestState::Refused {
+                let earlier = app.view_for(&who(&app, &actor).await?, request.id, Timestamp::now()).await?;
+                earlier.ok_or_else(|| Refusal::Policy {
+                    reason: "A request with this Idempotency-Key exists, but you may not read it.".into(),
+                })?;
+            }
             Ok(Json(Answered { request: Some(view(&app, request.id).await?), card: None }))
         }
         Reply::Public(card) | Reply::Private(card) => {

@@ -158,7 +158,11 @@ impl Agent {
         let key = self.only_request.clone();
         let key = key.unwrap_or_else(|| format!("{}:plan:{}", self.actor, planned.id));
         let request = match app.ledger.request_by_key(&key).await? {
-            Some(request) => request.id,
+            Some(request) => {
+                // The agent may have lost the right to read since its first call.
+                let who = app.gate.who(&self.actor).await?.ok_or_else(|| app.gate.stranger(&self.actor))?;
+                app.view_for(&who, request.id, now).await?.ok_or(Refusal::NoSuchRequest)?.request.id
+            }
             None => {
                 let turn = self.turn(&planned.ask.person).await?;
                 let made = self.make(planned, key, now).await;

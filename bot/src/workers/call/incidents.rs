@@ -95,7 +95,7 @@ async fn needs_page(
     handling: &Handling,
     now: Timestamp,
 ) -> Result<Option<(String, SignedDuration)>, LedgerError> {
-    if incident.taken.is_some() || incident.active == 0 {
+    if incident.attended_by().is_some() || incident.active == 0 {
         return Ok(None);
     }
     if incident.escalated.is_some() {

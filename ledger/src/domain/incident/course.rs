@@ -141,6 +141,12 @@ impl Course {
         self.then.iter().any(|step| matches!(step, Proposed::Action { action, .. } if asks(action)))
     }
 
+    /// Whether all steps, also those of `else`, only wait or notify people.
+    pub fn only_notifies(&self) -> bool {
+        let mut steps = self.then.iter().chain(&self.otherwise);
+        !steps.any(|step| matches!(step, Proposed::Action { action, .. } if asks(action)))
+    }
+
     /// The current step, or `None` during verification.
     pub fn current(&self) -> Option<&Proposed> {
         let list = if self.failed { &self.otherwise } else { &self.then };

@@ -4,12 +4,15 @@ use super::alert::{Alert, Change};
 use super::group::Group;
 use super::refusal::IncidentRefusal;
 use crate::{IncidentId, RequestId, event::Severity};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// Maximum number of alert names that an incident stores.
 const MAX_NAMES: usize = 50;
+/// A new incident inherits the takeover and the denial of its group's last incident, if that ended
+/// less than this long ago. Replacing a pod ends its alert, although the fault is still there.
+pub const INHERITS_WITHIN: SignedDuration = SignedDuration::from_mins(15);
 
 /// All alerts of a group, from the first event until all are resolved. An ended incident never
 /// changes.
@@ -28,8 +31,11 @@ pub struct Incident {
     pub active: u64,
     /// Names of the alerts, at most 50.
     pub names: BTreeSet<String>,
-    /// Who took over the incident, and when. While it is taken over, rules do nothing.
+    /// Who took over the incident, and when. While it is taken over, rules request nothing.
     pub taken: Option<(String, Timestamp)>,
+    /// Whether a person denied a rule's fix. Rules then request nothing until a hand-back.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub denied: bool,
     /// The chat room that the incident was escalated to.
     pub escalated: Option<String>,
     /// Attempts of rules to heal the incident, oldest first.
@@ -106,8 +112,11 @@ impl Healing {
 }
 
 impl Incident {
-    /// Opens an incident for an alert whose group has none.
-    fn open(id: IncidentId, group: Group, began: Timestamp, now: Timestamp) -> Incident {
+    /// Opens an incident for an alert whose group has none. `last` is the group's last incident.
+    fn open(id: IncidentId, group: Group, last: Option<Incident>, began: Timestamp, now: Timestamp) -> Self {
+        let is_recent = |ended| now.duration_since(ended) < INHERITS_WITHIN;
+        let last = last.filter(|last| last.ended_at().is_some_and(is_recent));
+        let (taken, denied) = last.map_or((None, false), |last| (last.taken, last.denied));
         let times =
             Times { began, detected: now, proposed: None, approved: None, acted: None, recovered: None };
         Incident {
@@ -117,7 +126,8 @@ impl Incident {
             alerts: 0,
             active: 0,
             names: BTreeSet::new(),
-            taken: None,
+            taken,
+            denied,
             escalated: None,
             healings: Vec::new(),
             end: None,
@@ -149,6 +159,12 @@ impl Incident {
         self.times.recovered.filter(|_| self.end.is_some())
     }
 
+    /// Returns who took over this very incident. An inherited takeover does not count: the person
+    /// may not know that the problem is back, so people must still be notified.
+    pub fn attended_by(&self) -> Option<&str> {
+        self.taken.as_ref().filter(|(_, at)| *at >= self.times.detected).map(|(by, _)| by.as_str())
+    }
+
     fn not_ended(self) -> IncidentResult {
         if self.end.is_some() { Err(IncidentRefusal::Ended) } else { Ok(self) }
     }
@@ -174,11 +190,12 @@ impl Incident {
         self
     }
 
-    /// Assigns the incident to a person. Rules do nothing from now on.
+    /// Assigns the incident to a person. Rules do nothing from now on. Replaces an inherited
+    /// takeover.
     pub fn take(self, by: &str, now: Timestamp) -> IncidentResult {
         let mut incident = self.not_ended()?;
-        if let Some((by, _)) = incident.taken {
-            return Err(IncidentRefusal::Taken { by });
+        if let Some(by) = incident.attended_by() {
+            return Err(IncidentRefusal::Taken { by: by.to_string() });
         }
         incident.taken = Some((by.to_string(), now));
         Ok(incident)
@@ -188,6 +205,7 @@ impl Incident {
     pub fn give_back(self) -> IncidentResult {
         let mut incident = self.not_ended()?;
         incident.taken.take().ok_or(IncidentRefusal::NotTaken)?;
+        incident.denied = false;
         Ok(incident)
     }
 
@@ -244,22 +262,25 @@ impl Incident {
 /// Applies a change of an alert to its incident. Returns the alert with the id of its incident, and
 /// the incident if it has changed.
 ///
-/// `open` is the open incident of the alert, or else of its group. A new incident gets the id
-/// `fresh`. Store both results in the same transaction, otherwise a change could count twice or not
-/// at all.
+/// `last` is the open incident of the alert, or else the last incident of its group, which may have
+/// ended. A new incident gets the id `fresh`. Store both results in the same transaction, otherwise
+/// a change could count twice or not at all.
 pub fn assign_to_incident(
     alert: Alert,
     change: Change,
-    open: Option<Incident>,
+    last: Option<Incident>,
     group: Group,
     fresh: IncidentId,
     now: Timestamp,
 ) -> (Alert, Option<Incident>) {
-    let open = open.filter(|incident| incident.end.is_none());
+    let (open, ended) = match last {
+        Some(incident) if incident.end.is_some() => (None, Some(incident)),
+        open => (open, None),
+    };
     match (change, open) {
         (Change::Stale, _) => (alert, None),
         (Change::Began, open) => {
-            let incident = open.unwrap_or_else(|| Incident::open(fresh, group, alert.since, now));
+            let incident = open.unwrap_or_else(|| Incident::open(fresh, group, ended, alert.since, now));
             let incident = incident.apply_event(&alert, change, now);
             (Alert { incident: Some(incident.id), ..alert }, Some(incident))
         }

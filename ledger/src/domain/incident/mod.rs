@@ -35,7 +35,7 @@ pub use brake::{Brake, Braked, HealingAttempt};
 pub use course::{Course, Next, Proposed, StepEnd, Task, VerifyClause};
 pub use group::Group;
 pub use handling::{Handling, MetricEvidence, Seen};
-pub use incident::{End, Healing, HealingResult, Incident, Times, assign_to_incident};
+pub use incident::{End, Healing, HealingResult, INHERITS_WITHIN, Incident, Times, assign_to_incident};
 pub use refusal::IncidentRefusal;
 pub use silence::{LONGEST_SILENCE, Matcher, Silence};
 pub use storm::{STORM_INCIDENTS, Storm, StormCounts, Turn};

@@ -18,6 +18,7 @@ pub struct Matcher {
     pub name: Option<String>,
     pub cluster: Option<String>,
     pub namespace: Option<String>,
+    /// The kind and the name, such as `Deployment/checkout`.
     pub workload: Option<String>,
     pub node: Option<String>,
 }
@@ -28,9 +29,12 @@ impl Matcher {
         let cluster = group.cluster().map(String::from);
         let namespace = group.namespace().map(String::from);
         match group {
-            Group::Workload { workload, .. } => {
-                Matcher { cluster, namespace, workload: Some(workload.name.clone()), ..Matcher::default() }
-            }
+            Group::Workload { workload, .. } => Matcher {
+                cluster,
+                namespace,
+                workload: Some(format!("{}/{}", workload.kind, workload.name)),
+                ..Matcher::default()
+            },
             Group::Node { node, .. } => Matcher { cluster, node: Some(node.clone()), ..Matcher::default() },
             Group::Name { name, .. } => {
                 Matcher { cluster, namespace, name: Some(name.clone()), ..Matcher::default() }

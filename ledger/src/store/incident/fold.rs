@@ -3,7 +3,7 @@
 use super::signed::{AlertColumns, IncidentColumns, StormColumns};
 use super::{HealingEntry, document, record_all, signed};
 use crate::event::{Event, Fingerprint};
-use crate::incident::{Alert, Group, Handling, Incident};
+use crate::incident::{Alert, Group, Handling, INHERITS_WITHIN, Incident};
 use crate::store::time::utc;
 use crate::{CardId, Keys, Ledger, Place, Result, Wake, sql};
 use jiff::Timestamp;
@@ -26,7 +26,8 @@ pub struct BatchState {
     pub events: Vec<i64>,
     /// The alerts of these events, and alerts that may have stopped flapping.
     pub alerts: Vec<Alert>,
-    /// Open incidents that the events or alerts may belong to.
+    /// Open incidents that the events or alerts may belong to. For groups without one, the
+    /// incidents that ended recently, oldest first.
     pub incidents: Vec<Incident>,
     /// Clusters with an alert storm.
     pub storms: Vec<String>,
@@ -126,13 +127,41 @@ impl Ledger {
         Ok(incidents)
     }
 
+    /// Returns the recently ended incidents of the groups that have no open one, oldest first.
+    async fn recently_ended(
+        &self,
+        tx: &mut PgConnection,
+        fold: &BatchKeys,
+        open: &[Incident],
+        now: Timestamp,
+    ) -> Result<Vec<Incident>> {
+        let has_none = |group: &&Group| open.iter().all(|incident| incident.group != **group);
+        let places: Vec<String> = fold.groups.iter().filter(has_none).map(Group::key).collect();
+        if places.is_empty() {
+            return Ok(Vec::new());
+        }
+        let query = sqlx::query_scalar!(
+            r#"select row_to_json(i)::text as "row!" from incident i where place = any ($1) and ended_at > $2"#,
+            &places[..],
+            utc(now - INHERITS_WITHIN)
+        );
+        let rows: Vec<String> = query.fetch_all(tx).await.map_err(sql("read ended incidents"))?;
+        // The column `ended_at` is not signed, so the signed document decides.
+        let incidents = self.signed_incidents(&rows).into_iter().map(|(incident, _)| incident);
+        let mut ended: Vec<Incident> = incidents.filter(|incident| incident.end.is_some()).collect();
+        ended.sort_by_key(|incident| (incident.ended_at(), incident.id));
+        Ok(ended)
+    }
+
     async fn fold_state(
         &self,
         tx: &mut PgConnection,
         fold: &BatchKeys,
-        incidents: Vec<Incident>,
+        mut incidents: Vec<Incident>,
         now: Timestamp,
     ) -> Result<BatchState> {
+        let ended = self.recently_ended(tx, fold, &incidents, now).await?;
+        incidents.extend(ended);
         let query = sqlx::query!(
             r#"select
                 array(select id from event_waiting where id = any ($1) order by id) as "events!",
