@@ -441,6 +441,8 @@ fn is_same_command(stored: &Ask, new: &Ask) -> bool {
     let (old, target) = (&stored.target, cluster::exact(new.target.clone()));
     (&stored.action, stored.dry_run, stored.break_glass) == (&new.action, new.dry_run, new.break_glass)
         && (&old.cluster, &old.kind, &old.name) == (&target.cluster, &target.kind, &target.name)
+        // A start such as `in 2h` gives another time in each call.
+        && stored.not_before.is_some() == new.not_before.is_some()
         // The gate removes the namespace of a target that has none.
         && (old.namespace.is_none() || old.namespace == target.namespace)
         && stored.parameters == catalogue::without_files(&new.action, &new.parameters)

@@ -336,7 +336,7 @@ async fn expired_rows_are_deleted_in_batches() {
 async fn a_list_says_that_it_leaves_out_older_requests() {
     let env = Environment::new("chat_older").await;
     env.ask("scale deploy/checkout +1").await;
-    env.ask("scale deploy/checkout +2").await;
+    assert_eq!(env.post("ann", "scale deploy/checkout +2").await, None);
     for line in ["requests --limit 1", "requests --limit 3"] {
         assert_eq!(env.post("eve", line).await, None, "{line}");
     }

@@ -274,7 +274,12 @@ async fn a_takeover_outlasts_a_short_end_of_the_problem_until_it_is_handed_back(
         };
         environment::report(&env.app, alerts.iter().map(alert).collect(), env.now).await;
     };
+    report(&env, &[(0, "firing")]).await;
+    intervene(&env.app, &bob, env.open_incident().await.id, &Intervention::TakeOver, env.now).await.unwrap();
+    report(&env, &[(0, "resolved")]).await;
+    env.advance(minute * 15);
     report(&env, &[(1, "firing")]).await;
+    assert_eq!(env.open_incident().await.taken, None, "the problem was gone for too long");
     let first = env.open_incident().await.id;
     intervene(&env.app, &bob, first, &Intervention::TakeOver, env.now).await.unwrap();
     // The problem comes back in the same batch of events, and then after 13 minutes.
@@ -285,6 +290,7 @@ async fn a_takeover_outlasts_a_short_end_of_the_problem_until_it_is_handed_back(
     report(&env, &[(3, "firing")]).await;
     env.reconcile().await;
     assert_eq!(env.healings().await, 0, "the takeover still holds");
+    assert!(env.open_incident().await.escalated.is_some(), "people hear that the problem is back");
     let id = env.open_incident().await.id;
     let card = incident::incident(&env.app, id, false, env.now).await.unwrap().unwrap();
     assert!(card.text.unwrap().contains("bob took over an earlier incident"));
@@ -294,17 +300,6 @@ async fn a_takeover_outlasts_a_short_end_of_the_problem_until_it_is_handed_back(
     intervene(&env.app, &bob, id, &Intervention::HandBack, env.now).await.unwrap();
     env.reconcile().await;
     assert_eq!(env.healings().await, 1);
-
-    report(&env, &[(3, "resolved")]).await;
-    env.advance(minute);
-    report(&env, &[(4, "firing")]).await;
-    let next = env.open_incident().await;
-    assert_eq!(next.taken, None, "only the last incident counts");
-    intervene(&env.app, &bob, next.id, &Intervention::TakeOver, env.now).await.unwrap();
-    report(&env, &[(4, "resolved")]).await;
-    env.advance(minute * 15);
-    report(&env, &[(5, "firing")]).await;
-    assert_eq!(env.open_incident().await.taken, None, "the problem was gone for too long");
 }
 
 #[tokio::test]

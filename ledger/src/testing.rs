@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 /// Time limit for everything that a test waits for. Long enough for a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(100);
+const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 
 /// Creates a migrated database. Returns a connection as the serving role, and the owner's URL.
 pub async fn fresh(name: &str) -> (Ledger, String) {
@@ -24,6 +25,15 @@ pub async fn fresh(name: &str) -> (Ledger, String) {
 /// Calls `look` until it returns `true`, `Some` or `Ok`. After a time limit, the test fails and
 /// shows the last `Err`.
 pub async fn eventually<L: Look>(what: &str, look: impl AsyncFn() -> L) -> L::Found {
+    look_until(what, Duration::from_millis(150), look).await
+}
+
+/// Like [`eventually`], for a moment that passes quickly.
+pub async fn as_soon_as<L: Look>(what: &str, look: impl AsyncFn() -> L) -> L::Found {
+    look_until(what, SHORTEST_PAUSE, look).await
+}
+
+async fn look_until<L: Look>(what: &str, longest_pause: Duration, look: impl AsyncFn() -> L) -> L::Found {
     let begun = Instant::now();
     loop {
         match look().await.found() {
@@ -31,8 +41,7 @@ pub async fn eventually<L: Look>(what: &str, look: impl AsyncFn() -> L) -> L::Fo
             Err(seen) => assert!(begun.elapsed() < PATIENCE, "waited in vain for {what}: {seen:#?}"),
         }
         // Look less often as time passes, because each look takes processor time from other tests.
-        let pause = (begun.elapsed() / 4).clamp(Duration::from_millis(10), Duration::from_millis(150));
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep((begun.elapsed() / 4).clamp(SHORTEST_PAUSE, longest_pause)).await;
     }
 }
 

@@ -7,6 +7,8 @@ use serde_json::Value;
 
 /// The end of each warning about deleted volume claims.
 const WITH_DATA: &str = "with all their data";
+const EVICTS: &str =
+    "evicts all pods that do not tolerate its NoExecute taint, and ignores disruption budgets";
 
 /// Adds warnings about what a change of an object destroys, and what its undo would destroy.
 /// `before` or `after` is null if the object does not exist then.
@@ -46,15 +48,18 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<String> {
     match kind {
         _ if before.is_null() => None,
         "StatefulSet" => claims(before, after),
+        // A runbook can compute the taints when its step runs. Its undo restores the old ones.
+        "Node" if before["spec"]["taints"].is_object() => None,
+        "Node" if after["spec"]["taints"].is_object() => {
+            after["spec"]["taints"].to_string().contains("NoExecute").then(|| EVICTS.to_string())
+        }
         "Node" => {
             let evicts = |taint: &&Value| taint["effect"] == "NoExecute";
             let known = items(&before["spec"]["taints"]).filter(evicts);
             let is_new = |new: &Value| {
                 !known.clone().any(|old| old["key"] == new["key"] && old["value"] == new["value"])
             };
-            let what =
-                "evicts all pods that do not tolerate its NoExecute taint, and ignores disruption budgets";
-            items(&after["spec"]["taints"]).filter(evicts).any(is_new).then(|| what.to_string())
+            items(&after["spec"]["taints"]).filter(evicts).any(is_new).then(|| EVICTS.to_string())
         }
         "PersistentVolume" => {
             let deletes = |volume: &Value| volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete";

@@ -196,7 +196,10 @@ impl LiveTarget {
         } else if self.reference.kind == "StatefulSet" && self.replicas() == 1 {
             notes.push(format!("{name} has only one pod, which stops before the new one starts"));
         }
-        for kind in short_lived_volumes(self.template()) {
+        // Most Deployments have such volumes for scratch files, so a warning would be noise.
+        for kind in
+            short_lived_volumes(self.template()).iter().filter(|_| self.reference.kind == "StatefulSet")
+        {
             notes.push(format!("the data in the {kind} volumes of {name} is lost"));
         }
         notes

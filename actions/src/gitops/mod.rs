@@ -75,7 +75,7 @@ pub async fn warn(cluster: &Cluster, plan: &mut Plan) {
             warning
         } else {
             let others = if objects.len() > 1 { " and others" } else { "" };
-            format!("{}{others}: {warning}", words(objects[0]))
+            format!("for {}{others}, {warning}", words(objects[0]))
         });
     }
 }

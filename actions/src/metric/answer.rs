@@ -1,6 +1,7 @@
 //! Parses responses of the Prometheus API.
 
 use super::error::MetricError;
+use crate::secret::hide;
 use prometheus_http_query::response;
 use prometheus_http_query::response::Data;
 use serde::Deserialize;
@@ -81,7 +82,8 @@ impl QueryOrigin<'_> {
         let envelope = match serde_json::from_slice::<PrometheusResponse>(body) {
             Ok(envelope) => envelope,
             Err(error) => {
-                let text: String = String::from_utf8_lossy(body).chars().take(120).collect();
+                let text: String =
+                    hide(&String::from_utf8_lossy(&body[..body.len().min(4096)])).chars().take(120).collect();
                 return Err(match status {
                     200 => MetricError::Unreadable { cluster, why: error.to_string() },
                     500.. => MetricError::Unavailable { cluster, why: format!("{status} {}", text.trim()) },
@@ -90,9 +92,9 @@ impl QueryOrigin<'_> {
             }
         };
         match (envelope.status.as_str(), envelope.data) {
-            ("success", Some(data)) => Ok((data, envelope.warnings)),
+            ("success", Some(data)) => Ok((data, envelope.warnings.iter().map(|text| hide(text)).collect())),
             ("success", None) => Err(MetricError::Unreadable { cluster, why: "no data".into() }),
-            _ => Err(self.refused(&envelope.error_type, envelope.error)),
+            _ => Err(self.refused(&envelope.error_type, hide(&envelope.error))),
         }
     }
 
@@ -183,6 +185,7 @@ mod tests {
     fn every_refusal_says_what_to_do() {
         let said = |status: u16, body: &str| ASKED.read(status, body.as_bytes()).unwrap_err().to_string();
         let refused = |kind: &str| format!(r#"{{"status":"error","errorType":"{kind}","error":"why"}}"#);
+        assert!(!said(502, "no route to http://app:hunter2@thanos").contains("hunter2"));
         insta::assert_snapshot!(
             [
                 said(400, &refused("bad_data")),

@@ -165,7 +165,9 @@ impl Attempt<'_> {
         };
         let mut anew = action.plan(context).await?;
         // The digest does not cover warnings, such as that the same change now deletes volumes.
-        let has_new_danger = anew.blast.with_person.is_some() && plan.blast.with_person.is_none();
+        let has_new_danger = (anew.blast.with_person.as_ref()).is_some_and(|why| {
+            plan.blast.with_person.as_ref().is_none_or(|old| old != why && !plan.blast.notes.contains(why))
+        });
         if !has_new_danger && anew.has_digest(&request.digest, self.runner.ledger.keys()) {
             return Ok(Recheck::Holds(seen));
         }

@@ -99,6 +99,13 @@ pub(super) fn in_node(node: &Value, now: Timestamp) -> Vec<Sighting> {
         .collect()
 }
 
+/// Returns true if an event is about an object of another namespace. Kubernetes accepts such events,
+/// so everybody who may create events somewhere could report problems everywhere.
+pub(super) fn is_from_elsewhere(event: &kube::api::DynamicObject) -> bool {
+    let about = text(&event.data, "/involvedObject/namespace");
+    !about.is_empty() && Some(about) != event.metadata.namespace.as_deref()
+}
+
 /// Returns the problem that a warning (`Event` object) reports.
 /// Returns `None` for problems that the status of an object also shows.
 pub(super) fn in_warning(warning: &Value, now: Timestamp) -> Option<Sighting> {
@@ -256,6 +263,15 @@ mod tests {
         let warning = json!({"reason": reason, "message": "it cannot", "type": "Warning", "source": {"host": "n1"},
             "involvedObject": {"kind": kind, "namespace": "shop", "name": "cart"}, "lastTimestamp": at});
         in_warning(&warning, NOW.parse().unwrap())
+    }
+
+    #[test]
+    fn an_event_cannot_speak_for_another_namespace() {
+        let is_ignored = |about: &str| {
+            let event = json!({"metadata": {"namespace": "dev"}, "involvedObject": {"namespace": about}});
+            is_from_elsewhere(&serde_json::from_value(event).unwrap())
+        };
+        assert!(is_ignored("payroll") && !is_ignored("dev") && !is_ignored(""));
     }
 
     #[test]

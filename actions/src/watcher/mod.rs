@@ -331,6 +331,9 @@ impl Watcher {
             }
             watcher::Event::Init | watcher::Event::InitDone => return Vec::new(),
         };
+        if detect::is_from_elsewhere(&event) {
+            return Vec::new();
+        }
         self.feed.see(&self.cluster, &event, now);
         if event.data["type"] != "Warning" {
             return Vec::new();

@@ -47,7 +47,7 @@ async fn a_scale_that_deletes_volume_claims_needs_a_person_and_cannot_be_tempora
 }
 
 #[tokio::test]
-async fn config_set_and_resume_warn_of_an_outage_and_of_lost_data() {
+async fn config_set_and_resume_warn_of_an_outage() {
     let environment = Environment::shop().await;
     let metadata = json!({"name": "web", "namespace": "shop"});
     environment
@@ -55,12 +55,11 @@ async fn config_set_and_resume_warn_of_an_outage_and_of_lost_data() {
         .apply(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"A": "1"}}));
     let set = |pointer: &str, value| environment.set("Deployment", "web", pointer, value);
     set("/spec/strategy", json!({"type": "Recreate"}));
-    set("/spec/template/spec/volumes", json!([{"name": "cache", "emptyDir": {}}]));
     set("/spec/template/spec/containers/0/envFrom", json!([{"configMapRef": {"name": "web"}}]));
     environment.practice.settled().await;
     let notes = async |line: &str| environment.plan(line).await.unwrap().blast.notes.join("; ");
     let found = notes("config-set cm/web A=2").await;
-    assert!(found.contains("Recreate") && found.contains("emptyDir"), "{found}");
+    assert!(found.contains("Recreate"), "{found}");
     set("/spec/paused", json!(true));
     environment.release("Deployment", "web", "registry.example/web:6").await;
     let found = notes("config-set cm/web A=2").await;

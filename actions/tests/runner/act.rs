@@ -189,9 +189,9 @@ async fn a_temporary_change_that_partly_remains_ends_as_unknown() {
     let env = Environment::new("runner_partly_remains").await;
     env.deployment("checkout", 1).await;
     let _runner = env.runner("w1").await;
-    let temporary = env.ask("set-resources deploy/checkout --limits cpu=7,memory=3Gi --for 1h").await;
+    let temporary = env.ask("set-resources deploy/checkout --limits cpu=2,memory=3Gi --for 1h").await;
     super::steps::paused(&env, temporary).await;
-    env.ends(env.ask("set-resources deploy/checkout --limits cpu=6").await, RequestState::Succeeded).await;
+    env.ends(env.ask("set-resources deploy/checkout --limits cpu=3").await, RequestState::Succeeded).await;
     env.cancel(temporary).await;
     let note = env.ends(temporary, RequestState::Unknown).await;
     assert!(note.contains("Not undone: somebody has changed some of the temporary values"), "{note}");

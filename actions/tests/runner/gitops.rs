@@ -221,7 +221,7 @@ async fn no_sync_stays_paused_after_crashes_and_failures() {
     let (mut written, mut deaths) = (0, 0);
     while !env.view(id).await.request.state.is_final() {
         let _runner = env.runner_with(&format!("w{deaths}"), Duration::from_millis(600)).await;
-        eventually("another write", || async {
+        ledger::testing::as_soon_as("another write", || async {
             let is_over = env.view(id).await.request.state.is_final();
             is_over || writes(&env, id).await > written
         })

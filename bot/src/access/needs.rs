@@ -79,7 +79,7 @@ impl App {
             let needs_person = has_been_looked_at && is_unattended(&incident, &handling, &silences, now);
             if needs_person && may_take(&incident) {
                 needs.incidents.push(incident);
-            } else if incident.taken.as_ref().is_some_and(|(by, _)| *by == who.person.0) {
+            } else if incident.attended_by() == Some(&who.person.0) {
                 needs.taken.push(incident);
             }
         }

@@ -163,7 +163,7 @@ async fn serve(config: Config) -> Result<ExitCode> {
     let traces = endpoint.map(|endpoint| Traces::start(endpoint, process_name())).transpose()?;
     // Turn off errors that kube and sqlx also return, because Petrel logs them with more context.
     // Turn off rmcp's entry for every call.
-    log("info,kube_client=off,sqlx=warn,sqlx::pool::acquire=error,rmcp=warn", traces.as_ref());
+    log("info,kube_client=off,sqlx=warn,rmcp=warn", traces.as_ref());
     let served = serve::serve(config).await;
     if let Some(traces) = traces {
         traces.stop().await;

@@ -52,9 +52,9 @@ fn row(
     silences: &[Silence],
 ) -> Vec<String> {
     let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
-    let state = match (&incident.end, &incident.taken, &handling.course) {
+    let state = match (&incident.end, incident.attended_by(), &handling.course) {
         (Some(end), ..) => draw::incident_end(end),
-        (_, Some((by, _)), _) => format!("taken over by {by}"),
+        (_, Some(by), _) => format!("taken over by {by}"),
         (.., Some(_)) if handling.request.is_some_and(|request| awaiting.contains(&request)) => {
             "needs approval".into()
         }

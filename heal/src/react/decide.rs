@@ -123,15 +123,7 @@ impl Decider<'_> {
             }
             Reaction::Escalate(reason) => {
                 let why = format!("rule \"{rule}\": {reason}");
-                let key = handling.called.len().to_string();
-                let mut handling = Handling { note: Some(why.clone()), ..handling };
-                let is_new = handling.called.insert(reason_key(&reason, rule));
-                let change = HealingChange { brake: changed_brake, ..self.change(handling, RETRY) };
-                HealingDecision::Wait(if is_new {
-                    escalate(change, self.rooms, &key, &why, None)
-                } else {
-                    change
-                })
+                self.escalate_once(handling, changed_brake, reason_key(&reason, rule), why)
             }
             Reaction::Propose { proposal, with_person } => {
                 let reasons: Vec<String> = with_person.iter().map(Reason::to_string).collect();
@@ -139,9 +131,8 @@ impl Decider<'_> {
                 match self.course(rule, alert, proposal, with_person).begin(now) {
                     Next::Go(course) => match self.inherited().filter(|_| !course.only_notifies()) {
                         Some(why) => {
-                            let note = Some(format!("rule \"{rule}\" waits: {why}"));
-                            let change = self.change(Handling { note, ..handling }, RETRY);
-                            HealingDecision::Wait(HealingChange { brake: changed_brake, ..change })
+                            let why = format!("rule \"{rule}\" waits: {why}");
+                            self.escalate_once(handling, changed_brake, "inherited".into(), why)
                         }
                         None => self.start(course, brake, judgement),
                     },
@@ -154,8 +145,22 @@ impl Decider<'_> {
         }
     }
 
-    /// Describes the decision of a person that the incident has inherited. It stops requests, but
-    /// no notifications.
+    /// Calls people, unless this incident has already called them for the same `reason`.
+    fn escalate_once(
+        &self,
+        handling: Handling,
+        brake: Option<Brake>,
+        reason: String,
+        why: String,
+    ) -> HealingDecision {
+        let key = handling.called.len().to_string();
+        let mut handling = Handling { note: Some(why.clone()), ..handling };
+        let is_new = handling.called.insert(reason);
+        let change = HealingChange { brake, ..self.change(handling, RETRY) };
+        HealingDecision::Wait(if is_new { escalate(change, self.rooms, &key, &why, None) } else { change })
+    }
+
+    /// Describes the decision of a person that the incident has inherited. It stops requests.
     fn inherited(&self) -> Option<String> {
         let incident = &self.state.incident;
         match &incident.taken {

@@ -163,7 +163,7 @@ fn follow_up(
         }
         next => next,
     };
-    if let (StepEvent::RequestEnded { view, .. }, Next::Over(HealingResult::NotDone)) = (&event, &next) {
+    if let StepEvent::RequestEnded { view, .. } = &event {
         state.incident.denied |= view.request.state == RequestState::Denied;
     }
     let group = state.incident.group.clone();

@@ -4,6 +4,7 @@
 use super::outcome::{ConditionResult, Truth};
 use crate::language::ast::{Condition, Operator, Value};
 use crate::language::{pattern, shown};
+use actions::secret::{HIDDEN, hide};
 
 /// Maximum number of table rows to search in the output of a command.
 const MAX_ROWS: usize = 1_000;
@@ -99,11 +100,14 @@ fn printed(expression: &str, operator: Operator, value: &Value, output: &str) ->
     let Some(text) = find(output).or_else(|| find(&rows(output))) else {
         return unknown("the output does not match");
     };
-    let why = format!("the value is {}", shown(&text));
+    // The expression may have left out the name that marks the value as a secret.
+    let is_open = hide(output).contains(&text) || hide(&rows(output)).contains(&text);
+    let visible = shown(&if is_open { hide(&text) } else { HIDDEN.into() });
+    let why = format!("the value is {visible}");
     let outcome = match (value, operator) {
         (Value::Number(bound), _) => match text.trim().parse::<f64>() {
             Ok(number) if number.is_finite() => operator.compare(number, *bound).into(),
-            _ => return unknown(format!("\"{}\" is not a number", shown(&text))),
+            _ => return unknown(format!("\"{visible}\" is not a number")),
         },
         (Value::Text(wanted), Operator::Equal) => (text == *wanted).into(),
         (Value::Text(wanted), Operator::NotEqual) => (text != *wanted).into(),
@@ -172,6 +176,12 @@ mod tests {
             rows(DF),
             "Filesystem: /dev/sda1, Size: 20G, Used: 19G, Avail: 500M, Use%: 97%, Mounted on: /data\n"
         );
+    }
+
+    #[test]
+    fn a_secret_in_the_output_is_compared_but_not_shown() {
+        let found = printed(r#"exec "x" -> parse("password=(.*)") == "hunter2""#, "password=hunter2");
+        assert_eq!(found, (Truth::Yes, "the value is (hidden)".into()));
     }
 
     #[test]

@@ -91,7 +91,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     for (place, Chosen { jobs, left, .. }) in places.iter().zip(&chosen) {
         let words = place.words();
         for name in left {
-            notes.push(format!("{words}: {} is left alone, because it is not text", shown(name)));
+            notes.push(format!("in {words}, {} is left alone, because it is not text", shown(name)));
         }
         if jobs.is_empty() {
             continue;
@@ -116,7 +116,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                 }
             }
         }
-        notes.push(format!("{words}: {} of logs are removed or compressed", bytes(freed)));
+        notes.push(format!("in {words}, {} of logs are removed or compressed", bytes(freed)));
         let words = std::iter::once(stamp.clone()).chain(jobs.iter().flat_map(FileJob::words));
         steps.push(place.step(command(ROTATE, &glob.folder, words)));
     }

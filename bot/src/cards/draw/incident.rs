@@ -259,13 +259,13 @@ pub fn end(end: &End) -> String {
 
 fn status(incident: &Incident, handling: &Handling, fix: Fix) -> String {
     let times = &incident.times;
-    match (&incident.end, &incident.taken, &handling.course) {
+    match (&incident.end, incident.attended_by(), &handling.course) {
         (Some(end @ End::Healed { .. }), ..) => {
             let lasted = times.recovered.map(|at| at.duration_since(times.began).as_secs());
             format!("{} in {}", self::end(end), length(lasted.unwrap_or_default()))
         }
         (Some(end), ..) => self::end(end),
-        (_, Some((by, _)), _) => format!("Taken over by {by}"),
+        (_, Some(by), _) => format!("Taken over by {by}"),
         (.., Some(course)) => match course.task {
             Task::Ask { .. } if matches!(fix, Some((_, RequestState::Awaiting))) => "Needs approval".into(),
             Task::Ask { .. } if !is_approved(fix) => "Fix requested".into(),

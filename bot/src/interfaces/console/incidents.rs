@@ -46,7 +46,7 @@ pub(super) struct IncidentsPageQuery {
 
 impl IncidentsPageQuery {
     fn fits(&self, incident: &Incident, until: Option<Timestamp>) -> bool {
-        let taken_by = incident.taken.as_ref().map(|(by, _)| by.as_str());
+        let taken_by = incident.attended_by();
         (self.person.is_empty() || taken_by == Some(self.person.as_str()))
             && until.is_none_or(|until| incident.times.detected < until)
     }

@@ -178,8 +178,8 @@ impl Incident {
         }
         let healed =
             self.healings.iter().rev().find(|healing| healing.result != Some(HealingResult::NotDone));
-        self.end = Some(match (healed, &self.taken, &self.escalated) {
-            (_, Some((by, _)), _) => End::TakenOver { by: by.clone() },
+        self.end = Some(match (healed, self.attended_by(), &self.escalated) {
+            (_, Some(by), _) => End::TakenOver { by: by.to_string() },
             (Some(Healing { request, result: Some(HealingResult::Effective), .. }), ..) => {
                 End::Healed { request: *request }
             }
