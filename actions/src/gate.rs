@@ -6,6 +6,7 @@ mod cancel;
 mod explain;
 mod namespace;
 mod pull_request;
+mod repeated;
 mod stored;
 mod temporary;
 mod vote;
@@ -145,7 +146,7 @@ impl Gate {
         let submitted = self.submit_as(id, ask.clone(), related, now).instrument(span).await?;
         if let (Related::Line(_), Submitted::Request { request, fresh: false }) = (related, &submitted)
             && request.ask.key == ask.key
-            && !is_same_command(&request.ask, &ask)
+            && !repeated::is_same_command(request, &ask, self.ledger.keys(), now)
         {
             let reason = "This Idempotency-Key belongs to a different command. Use a new key for each one.";
             return Ok(Submitted::Refused(Refusal::Policy { reason: reason.into() }));
@@ -189,7 +190,7 @@ impl Gate {
         ask.oidc_groups = policy.oidc_groups_of(&who);
         // Remove the text of attached files. Only the encrypted plan contains it.
         let with_files = ask.parameters;
-        ask.parameters = catalogue::without_files(&ask.action, &with_files);
+        ask.parameters = repeated::to_store(&ask.action, &with_files, self.ledger.keys());
         let planned = self.plan_new(id, &mut ask, &with_files, &who, &policy, now).await;
         let planned = self.make_temporary(id, &mut ask, &who, &policy, planned, now).await;
         let PlannedRequest { cluster, plan, shown, activity } = match planned {
@@ -388,17 +389,18 @@ impl Gate {
             approved: None,
             ledger: Some(&self.ledger),
         };
-        match tokio::time::timeout(PLAN_DEADLINE, action.plan(context)).await {
-            Ok(Ok(mut plan)) => {
+        match tokio::time::timeout(PLAN_DEADLINE, cluster::with_warnings(action.plan(context))).await {
+            Ok((Ok(mut plan), warnings)) => {
+                plan.blast.notes.extend(warnings);
                 gitops::warn(&of_person, &mut plan).await;
                 let mut shown = catalogue::shown(&plan, self.ledger.keys());
                 let warning = policy.frozen_start(Facts { asked, plan: &shown.plan });
                 shown.plan.blast.notes.extend(warning);
                 Ok(PlannedRequest { cluster, plan, shown, activity })
             }
-            Ok(Err(error @ PlanError::Nothing(_))) => Err(Unplanned::Nothing(error.to_string())),
-            Ok(Err(PlanError::Occupied(reason))) => Err(Unplanned::Declined(Refusal::Policy { reason })),
-            Ok(Err(error)) => Err(Unplanned::NoPlan(error.to_string())),
+            Ok((Err(error @ PlanError::Nothing(_)), _)) => Err(Unplanned::Nothing(error.to_string())),
+            Ok((Err(PlanError::Occupied(reason)), _)) => Err(Unplanned::Declined(Refusal::Policy { reason })),
+            Ok((Err(error), _)) => Err(Unplanned::NoPlan(error.to_string())),
             Err(_) => {
                 let (name, limit) = (cluster.name(), PLAN_DEADLINE.as_secs());
                 Err(Unplanned::NoPlan(format!(
@@ -434,18 +436,6 @@ impl Gate {
         self.record_refusal("ask.rejected", &ask.actor, None, body, now).await?;
         Ok(submitted)
     }
-}
-
-/// Returns true if a stored request was made by this command. Compares only the size of files.
-fn is_same_command(stored: &Ask, new: &Ask) -> bool {
-    let (old, target) = (&stored.target, cluster::exact(new.target.clone()));
-    (&stored.action, stored.dry_run, stored.break_glass) == (&new.action, new.dry_run, new.break_glass)
-        && (&old.cluster, &old.kind, &old.name) == (&target.cluster, &target.kind, &target.name)
-        // A start such as `in 2h` gives another time in each call.
-        && stored.not_before.is_some() == new.not_before.is_some()
-        // The gate removes the namespace of a target that has none.
-        && (old.namespace.is_none() || old.namespace == target.namespace)
-        && stored.parameters == catalogue::without_files(&new.action, &new.parameters)
 }
 
 fn stranger(policy: &Policy, actor: &Actor) -> Refusal {

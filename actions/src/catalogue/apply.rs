@@ -18,7 +18,7 @@ const PATIENCE_S: u32 = 300;
 /// The warning for a change that scales a workload to zero.
 pub(super) const NO_REPLICA: &str = "no replica is left, so requests to the workload fail";
 /// Kinds that grant rights or affect the objects of other teams.
-pub(super) const POWERFUL: [&str; 12] = [
+pub(super) const POWERFUL: [&str; 14] = [
     "Role",
     "RoleBinding",
     "ClusterRole",
@@ -27,7 +27,9 @@ pub(super) const POWERFUL: [&str; 12] = [
     "APIService",
     "ValidatingWebhookConfiguration",
     "MutatingWebhookConfiguration",
+    "ValidatingAdmissionPolicy",
     "ValidatingAdmissionPolicyBinding",
+    "MutatingAdmissionPolicy",
     "MutatingAdmissionPolicyBinding",
     "PriorityClass",
     "StorageClass",
@@ -216,7 +218,7 @@ pub(super) fn new_powers(change: &ObjectChange) -> Vec<String> {
     if change.after.is_null() {
         return Vec::new();
     }
-    let checks = [takes_node, takes_account, weakens_pod_security, pins_pod_security];
+    let checks = [takes_node, takes_account, takes_token, weakens_pod_security, pins_pod_security];
     checks.iter().filter_map(|check| check(change)).collect()
 }
 
@@ -227,6 +229,15 @@ fn takes_account(change: &ObjectChange) -> Option<String> {
     let new = Vec::from_iter(service_accounts(after).difference(&known).copied()).join(", ");
     (!new.is_empty())
         .then(|| format!("{} {} gets the rights of the service account {new}", object.kind, object.name))
+}
+
+/// Returns a warning if Kubernetes will write the token of a service account into a Secret.
+fn takes_token(change: &ObjectChange) -> Option<String> {
+    let ObjectChange { object, before, after, .. } = change;
+    let account = |secret: &Value| text(secret, "/metadata/annotations/kubernetes.io~1service-account.name");
+    let is_token = object.kind == "Secret" && after["type"] == "kubernetes.io/service-account-token";
+    (is_token && before.as_ref().map(account) != Some(account(after)))
+        .then(|| format!("Secret {} gets a token of the service account {}", object.name, account(after)))
 }
 
 /// Returns a warning if a namespace enforces a weaker Pod Security level than before.
@@ -349,4 +360,18 @@ fn summary(changes: &[ObjectChange]) -> String {
         names.push(format!("{} more", changes.len() - MAX_NAMES));
     }
     format!("apply {}", listed(&names, " and "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_for_the_token_of_a_service_account_is_a_new_power() {
+        let metadata = json!({"annotations": {"kubernetes.io/service-account.name": "admin"}});
+        let after = json!({"type": "kubernetes.io/service-account-token", "metadata": metadata});
+        let object = ObjectRef::new("v1", "Secret", Some("shop"), "key");
+        let change = ObjectChange { object, before: None, after, body: Value::Null };
+        assert_eq!(new_powers(&change), ["Secret key gets a token of the service account admin"]);
+    }
 }

@@ -101,13 +101,8 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
         None => create(&subject, wanted, floors.as_ref(), forecast.as_ref()).await?,
     };
     let replicas = subject.replicas();
-    let mut blast = Blast {
-        pods: wanted.min.saturating_sub(replicas),
-        of: replicas,
-        change: PodChange::Added,
-        ..Blast::default()
-    };
-    blast.facts = facts(&found, stands.as_ref(), wanted, floors.as_ref());
+    let mut blast = impact(replicas, wanted, found.hpa.is_none());
+    blast.facts = facts(&found, replicas, stands.as_ref(), wanted, floors.as_ref());
     if let Some(forecast) = &forecast {
         let (name, target) = (&forecast["external"]["metric"]["name"], &forecast["external"]["target"]);
         let words = format!("{}, {} for each pod", text(name, ""), text(target, "/averageValue"));
@@ -122,7 +117,8 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
         blast.notes.push(format!("Prometheus warns that data may be missing: {warning}"));
     }
     let from = if found.hpa.is_some() { format!(" from {before}") } else { String::new() };
-    let mut risk = if wanted.max < found.proposal.current.max { Risk::Medium } else { Risk::Low };
+    let mut risk =
+        if wanted.max < found.proposal.current.max.max(replicas) { Risk::Medium } else { Risk::Low };
     if let Some(warning) = loss::by_autoscaler(&subject.object) {
         loss::demand_approval(warning, &mut blast);
         risk = Risk::High;
@@ -139,6 +135,20 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
         verify: Verify { conditions, within_s: subject.rollout_within_s(wanted.min) },
         ..subject.blank_plan(&context, summary)
     })
+}
+
+/// Returns what an autoscaler does at once to a workload that has these replicas now.
+fn impact(replicas: u32, wanted: &Autoscaler, is_new: bool) -> Blast {
+    let then = replicas.min(wanted.max).max(wanted.min);
+    let change = if then < replicas { PodChange::Removed } else { PodChange::Added };
+    let mut blast = Blast { pods: then.abs_diff(replicas), of: replicas, change, ..Blast::default() };
+    if is_new && wanted.min < replicas {
+        blast.notes.push(format!(
+            "at low load, the HPA removes up to {} of the {replicas} pods that run now; --min keeps more",
+            replicas - wanted.min
+        ));
+    }
+    blast
 }
 
 pub(super) fn wish(context: &PlanContext<'_>) -> Wish {

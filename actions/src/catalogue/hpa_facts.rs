@@ -22,12 +22,15 @@ pub(super) fn bounds(autoscaler: &Autoscaler) -> String {
 /// Returns the reasons for an autoscaler proposal, for the card.
 pub(super) fn facts(
     study: &Study,
+    replicas: u32,
     stands: Option<&Autoscaler>,
     wanted: &Autoscaler,
     floors: Option<&Floors>,
 ) -> Vec<(String, String)> {
     let proposal = &study.proposal;
-    let now = stands.unwrap_or(&proposal.current);
+    // The proposal takes the replicas from Prometheus, which can be a minute late.
+    let fixed = Autoscaler { min: replicas, max: replicas, ..proposal.current.clone() };
+    let now = stands.unwrap_or(&fixed);
     let percent =
         |share: Option<f64>| share.map_or_else(|| "unknown".into(), |s| format!("{:.0} %", 100.0 * s));
     let mut facts = vec![("Now".to_string(), bounds(now)), ("Proposed".into(), bounds(wanted))];

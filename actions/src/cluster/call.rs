@@ -3,7 +3,7 @@
 use super::error::{ClusterError, Result};
 use super::kind::Served;
 use super::registry::Cluster;
-use super::{answer, connect, path};
+use super::{answer, connect, path, warning};
 use crate::trace;
 use http_body_util::BodyExt;
 use kube::client::Body;
@@ -97,10 +97,13 @@ impl Cluster {
         };
         let request =
             request.body(body).map_err(|error| self.other(format!("cannot build a request: {error}")))?;
-        let started = Instant::now();
+        let (started, is_dry_run) = (Instant::now(), call.path.contains("dryRun=All"));
         let exchange = tokio::time::timeout(call.timeout, async {
             let answer = client.send(request).await?;
             let status = answer.status();
+            if is_dry_run {
+                warning::remember(answer.headers());
+            }
             let body = answer.into_body().collect().await?;
             Ok::<_, kube::Error>((status, body.to_bytes().to_vec()))
         });

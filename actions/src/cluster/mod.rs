@@ -22,6 +22,7 @@ mod pool;
 mod registry;
 mod service;
 mod user;
+mod warning;
 
 pub use access::*;
 pub use answer::chain;
@@ -40,3 +41,4 @@ pub use path::{is_dns_label, is_dns_subdomain};
 pub use pool::PoolConfig;
 pub use registry::{Cluster, Clusters};
 pub use user::{KubernetesUser, RESERVED, names_of};
+pub(crate) use warning::with_warnings;

@@ -7,9 +7,11 @@ use super::scope::Binding;
 use super::secret::MaskedValue;
 use crate::catalogue::{Kind, PlanContext, PlanError, Result, loss};
 use crate::cluster::ClusterError;
-use crate::objects::{diff_new, to_approve};
+use crate::objects::{controller, diff_new, text, to_approve};
 use crate::{catalogue, host};
-use ledger::{Blast, Formula, ObjectRef, Read, Step, Target, UndoWhen, has_placeholder, readable};
+use ledger::{
+    Blast, Condition, Formula, ObjectRef, Plan, Read, Step, Target, UndoWhen, has_placeholder, readable,
+};
 use serde_json::{Map, Value, json};
 
 /// Maximum length of generated names. A Job's name is also a label of its pods (63 characters).
@@ -280,7 +282,9 @@ impl Planner<'_> {
             }
         }
         self.blast.pods += plan.blast.pods;
-        self.blast.of += plan.blast.of;
+        if self.impact.counted.insert(workload_of(context, &plan).await?) {
+            self.blast.of += plan.blast.of;
+        }
         self.blast.change = plan.blast.change;
         let Blast { budgets, notes, .. } = plan.blast;
         // Add each budget and note only once. Drains of several nodes return the same ones.
@@ -301,6 +305,25 @@ impl Planner<'_> {
         }
         Ok(planned)
     }
+}
+
+/// Identifies the workload whose pods a plan counts in its total.
+async fn workload_of(context: PlanContext<'_>, plan: &Plan) -> Result<String> {
+    let rollout = plan.verify.conditions.iter().find_map(|condition| match condition {
+        Condition::RolloutComplete { object } => Some(object),
+        _ => None,
+    });
+    let Target { kind, namespace, name, .. } = &plan.target;
+    let (kind, name) = match rollout {
+        Some(workload) => (workload.kind.clone(), workload.name.clone()),
+        None if kind == "Pod" => {
+            let pod = context.cluster.get(&ObjectRef::new("v1", "Pod", namespace.as_deref(), name)).await?;
+            let owner = controller(&pod).map(|owner| (text(owner, "/kind"), text(owner, "/name")));
+            owner.unwrap_or_else(|| (kind.clone(), name.clone()))
+        }
+        None => (kind.clone(), name.clone()),
+    };
+    Ok(format!("{}/{kind}/{name}", namespace.as_deref().unwrap_or_default()))
 }
 
 /// Returns a diff without unchanged lines and line numbers.

@@ -10,6 +10,8 @@ pub struct Impact {
     pub pods: BTreeSet<String>,
     /// Uids of all pods of the affected workloads.
     pub of: BTreeSet<String>,
+    /// The workloads whose pods a catalogue action has already added to the total.
+    pub counted: BTreeSet<String>,
     /// The old and the new number of replicas of each scaled workload.
     pub replicas: BTreeMap<ObjectRef, (i64, i64)>,
     /// For each namespace, the uids of controllers with the uids of their pods.

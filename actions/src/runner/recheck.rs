@@ -163,7 +163,8 @@ impl Attempt<'_> {
             approved,
             ledger: Some(&self.runner.ledger),
         };
-        let mut anew = action.plan(context).await?;
+        let (anew, warnings) = crate::cluster::with_warnings(action.plan(context)).await;
+        let mut anew = anew?;
         // The digest does not cover warnings, such as that the same change now deletes volumes.
         let has_new_danger = (anew.blast.with_person.as_ref()).is_some_and(|why| {
             plan.blast.with_person.as_ref().is_none_or(|old| old != why && !plan.blast.notes.contains(why))
@@ -178,6 +179,7 @@ impl Attempt<'_> {
                 "another rollback or release has already changed {kind} {name}"
             )));
         }
+        anew.blast.notes.extend(warnings);
         gitops::warn(context.cluster, &mut anew).await;
         Ok(Recheck::Differs(Box::new(anew)))
     }

@@ -134,10 +134,29 @@ impl Attempt<'_> {
             }
             VerifyOutcome::Holds => None,
         };
+        if let Some(paused) = self.paused_with_change(&done).await? {
+            return Ok(Exit::Ended(Ended::Unknown(format!(
+                "{because}. Not undone: {paused} is paused. Its template is restored, but its pods keep the change until somebody resumes it."
+            ))));
+        }
         Ok(Exit::Ended(match rollout {
             None if on_time => Ended::Succeeded,
             rollout => Ended::RolledBack(messages::rolled_back(plan, &because, rollout)),
         }))
+    }
+
+    /// Returns the name of a paused Deployment whose pods do not get the restored template.
+    async fn paused_with_change(&self, undone: &[Step]) -> Result<Option<String>> {
+        for step in undone {
+            if matches!(step, Step::Patch { body, .. } if body.pointer("/spec/template").is_some())
+                && let ObjectState::Object(seen) = self.read(step).await?
+                && seen["spec"]["paused"] == true
+                && seen["status"]["updatedReplicas"].as_u64() < seen["status"]["replicas"].as_u64()
+            {
+                return Ok(Some(name(step)));
+            }
+        }
+        Ok(None)
     }
 
     async fn undo_one(&mut self, index: u32, step: &Step, because: &str, begun: &mut bool) -> Result<Undone> {
@@ -280,6 +299,11 @@ impl Attempt<'_> {
             match (is_same, newest.is_some_and(|wrote| effect::has_values(wrote, &seen))) {
                 (true, true) => return Ok(Now::Unchanged(seen)),
                 (true, false) if effect::has_values(step, &seen) => return Ok(Now::Untouched),
+                (false, true) => {
+                    return Ok(Now::Stuck(format!(
+                        "somebody has created {what} again, with the temporary values"
+                    )));
+                }
                 (_, false) if newest.is_some_and(|wrote| effect::has_some_values(wrote, step, &seen)) => {
                     return Ok(Now::Stuck(format!(
                         "somebody has changed some of the temporary values of {what}, and the others remain. Restore only those"

@@ -198,6 +198,26 @@ async fn a_temporary_change_that_partly_remains_ends_as_unknown() {
 }
 
 #[tokio::test]
+async fn a_temporary_image_that_stays_in_paused_pods_or_in_a_new_object_ends_as_unknown() {
+    let env = Environment::new("runner_image_stays").await;
+    let _runner = env.runner("w1").await;
+    for (name, why) in [("paused", "is paused"), ("replaced", "again, with the temporary values")] {
+        env.deployment(name, 1).await;
+        let temporary = env.ask(&format!("set-image deploy/{name} app=shop/app:debug --for 1h")).await;
+        super::steps::paused(&env, temporary).await;
+        if name == "paused" {
+            env.ends(env.ask("pause deploy/paused").await, RequestState::Succeeded).await;
+        } else {
+            env.practice.delete("apps/v1", "Deployment", Some(super::environment::NAMESPACE), name);
+            env.practice.apply(super::environment::deployment(name, 1, "shop/app:debug"));
+        }
+        env.cancel(temporary).await;
+        let note = env.ends(temporary, RequestState::Unknown).await;
+        assert!(note.contains(why), "{note}");
+    }
+}
+
+#[tokio::test]
 async fn the_second_of_two_rollbacks_does_not_return_to_the_broken_release() {
     let env = Environment::new("runner_two_rollbacks").await;
     env.deployment("checkout", 2).await;

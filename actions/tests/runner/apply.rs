@@ -51,7 +51,7 @@ async fn a_file_creates_and_changes_objects_and_the_next_one_removes_what_it_no_
     assert_eq!((env.image("web").as_str(), env.image("checkout").as_str()), ("shop/app:1", "shop/app:2"));
     assert_eq!(data(&env), Some(values));
     let view = env.view(id).await;
-    assert_eq!(view.request.ask.parameters, json!({"manifests": "(1 KB)"}));
+    assert!(view.request.ask.parameters["manifests"].as_str().unwrap().starts_with("(1 KB) "));
     assert!(!format!("{view:?}").contains("hunter2"));
 
     let fewer = [settings(json!({"LOG_LEVEL": "debug"}))];

@@ -192,6 +192,22 @@ async fn a_missing_autoscaler_is_created_and_its_rollback_deletes_it() {
 }
 
 #[tokio::test]
+async fn a_new_autoscaler_says_how_many_of_the_running_pods_it_removes() {
+    let env = Environment::measured("runner_hpa_removes", &prometheus(0.02).await.url).await;
+    shop(&env, None).await;
+    let mut scaled = env.get("Deployment", "checkout").expect("it");
+    scaled["spec"]["replicas"] = json!(60);
+    env.practice.apply(scaled);
+    let plan = env.planned("hpa propose deploy/checkout --load qps", |_| {}).await.plan;
+    assert_eq!(plan.blast.facts[0].1, "60 pods regardless of load");
+    assert!(
+        plan.blast.notes.iter().any(|note| note.contains("of the 60 pods that run now")),
+        "{:?}",
+        plan.blast
+    );
+}
+
+#[tokio::test]
 async fn an_autoscaler_can_also_scale_by_the_forecast() {
     let env = Environment::measured("runner_hpa_external", &prometheus(0.02).await.url).await;
     shop(&env, Some(generous())).await;

@@ -156,6 +156,11 @@ pub(super) fn intakes(
             if secrets.iter().any(|secret| secret.expose_secret().chars().count() < TOKEN_CHARS) {
                 return Err(format!("{table}: the secret is too short; create one with `openssl rand -hex 16`"));
             }
+            // Otherwise a comment, or the first line of a PEM file, would be a valid secret.
+            let is_text = |line: &str| line.starts_with('#') || line.starts_with("--") || line.contains(' ');
+            if secrets.len() > 1 && secrets.iter().any(|secret| is_text(secret.expose_secret())) {
+                return Err(format!("{table}: each line is a secret, so remove comments and lines with spaces"));
+            }
             let per_minute = raw.per_minute.unwrap_or(PER_MINUTE);
             let max_mib = raw.max_mib.unwrap_or(MAX_MIB);
             if per_minute == 0 || !(1..=64).contains(&max_mib) {
@@ -165,4 +170,23 @@ pub(super) fn intakes(
             Ok(Intake { name, kind: raw.kind, proof, clusters: raw.clusters, per_minute, max_bytes })
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comments_and_pem_headers_cannot_become_secrets() {
+        let read = |first: &str| {
+            let env = |_: &str| Some(format!("{first}\n0123456789abcdef"));
+            let raw =
+                toml::from_str("name = 'a'\nkind = 'alertmanager'\ntoken_env = 'A'\nclusters = ['prod']");
+            intakes(vec![raw.unwrap()], &BTreeSet::from(["prod"]), Sources::of("/etc/petrel", &env)).err()
+        };
+        assert_eq!(read("fedcba9876543210"), None);
+        for text in ["# rotated in December", "-----BEGIN PRIVATE KEY-----"] {
+            assert!(read(text).is_some_and(|why| why.contains("each line is a secret")), "{text}");
+        }
+    }
 }

@@ -150,6 +150,21 @@ async fn what_cannot_work_is_refused_before_anything_changes() {
 }
 
 #[tokio::test]
+async fn the_pods_of_a_workload_count_once_if_a_runbook_restarts_each_of_them() {
+    let env = environment("nodes_share", &["never"]).await;
+    let (labels, container) = (json!({"app": "three"}), json!({"name": "app", "image": "x:1"}));
+    env.practice.apply(json!({
+        "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "three", "namespace": "default"},
+        "spec": {"replicas": 3, "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}}},
+    }));
+    env.practice.settled().await;
+    let id = env.ask("restart-pods pod/app=three").await.unwrap();
+    let blast = env.until(id, |_| true).await.request.plan.blast;
+    assert_eq!((blast.pods, blast.of), (3, 3));
+}
+
+#[tokio::test]
 async fn a_cpu_limit_that_no_node_can_give_is_taken_back() {
     let env = environment("nodes_burst", &["never"]).await;
     let (labels, resources) = (json!({"app": "shop"}), json!({"cpu": "100m", "memory": "64Mi"}));

@@ -115,7 +115,7 @@ impl Files {
              top pods -n shop -c prod-eu\n  \
              scale deploy/checkout 5 -n shop -c prod-eu --why \"sale tonight\"            (bob or cat approves)\n  \
              set-image deploy/cart cart=shop/cart:nope -n shop -c staging --why \"a typo\"  (Petrel undoes it)\n  \
-             drill crash-loop deploy/cart -n shop -c staging --why \"a test\"            (Petrel repairs it; the page Drills has the report)\n\
+             drill crash-loop deploy/cart -n shop -c staging --why \"a test\"            (after that undo; Petrel repairs it)\n\
              \nIn half a minute, a release in prod-eu starts to crash. Stay in #ops, and repair it with one click.\n\
              In staging, recommendations always crashes, and no rule repairs it. Use its incident to try logs, describe and events.\n",
         );

@@ -1,0 +1,78 @@
+//! Checks whether a command with a used idempotency key is the same command again.
+
+use crate::{catalogue, cluster};
+use jiff::{SignedDuration, Timestamp};
+use ledger::{Ask, Keys, Request};
+use serde_json::Value;
+
+/// The purpose of the signature of an attached file.
+const FILE: &str = "attached file";
+
+/// Returns the parameters to store. The size and the signature of an attached file replace its
+/// text, which can contain secrets.
+pub(super) fn to_store(action: &str, parameters: &Value, keys: &Keys) -> Value {
+    let mut stored = catalogue::without_files(action, parameters);
+    if let Some((name, text)) = file(action, parameters) {
+        let size = stored[&name].as_str().unwrap_or_default();
+        stored[&name] = format!("{size} {}", keys.sign(FILE, &text)).into();
+    }
+    stored
+}
+
+/// Returns true if this command, sent at `now`, has made the request.
+pub(super) fn is_same_command(request: &Request, new: &Ask, keys: &Keys, now: Timestamp) -> bool {
+    let (old, target) = (&request.ask, cluster::exact(new.target.clone()));
+    let mut parameters = new.parameters.clone();
+    // Verify the signature instead of comparing it, because the newest key may have changed.
+    if let Some((name, text)) = file(&new.action, &new.parameters)
+        && let Some((_, signature)) = old.parameters[&name].as_str().and_then(|file| file.rsplit_once(' '))
+        && keys.verify(FILE, &text, signature)
+    {
+        parameters[&name] = old.parameters[&name].clone();
+    }
+    let has_same_start = match (old.not_before, new.not_before) {
+        // A start such as `in 2h` gives another time in each call.
+        (Some(old), Some(new)) if old != new => {
+            let difference = new.duration_since(now) - old.duration_since(request.created_at);
+            difference.abs() <= SignedDuration::from_mins(1)
+        }
+        (old, new) => old == new,
+    };
+    (&old.action, old.dry_run, old.break_glass) == (&new.action, new.dry_run, new.break_glass)
+        && (&old.target.cluster, &old.target.kind, &old.target.name) == (&target.cluster, &target.kind, &target.name)
+        // The gate removes the namespace of a target that has none.
+        && (old.target.namespace.is_none() || old.target.namespace == target.namespace)
+        && old.parameters == parameters
+        && has_same_start
+}
+
+/// Returns the parameter and the text of the attached file.
+fn file<'a>(action: &str, parameters: &'a Value) -> Option<(String, &'a str)> {
+    let name = catalogue::action(action)?.definition().file()?.key();
+    parameters[&name].as_str().map(|text| (name, text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ledger::{RequestId, private::test_keys, testing};
+    use serde_json::json;
+
+    #[test]
+    fn another_file_or_start_makes_another_command() {
+        let ask = |text: &str, start: i64| Ask {
+            action: "apply".into(),
+            parameters: json!({ "manifests": text }),
+            not_before: Some(testing::at(start)),
+            ..testing::ask("checkout")
+        };
+        let (keys, first) = (test_keys(), ask("one", 7200));
+        let stored = Ask { parameters: to_store("apply", &first.parameters, &keys), ..first };
+        let shown = testing::shown(&testing::plan("checkout"));
+        let request =
+            Request::new(RequestId::new(), stored, shown, testing::allow(), "1".into(), testing::NOW);
+        let is_same = |text, start| is_same_command(&request, &ask(text, start), &keys, testing::at(600));
+        assert!(is_same("one", 7200) && is_same("one", 7800), "the same time, or the same delay");
+        assert!(!is_same("two", 7200) && !is_same("one", 9000));
+    }
+}
