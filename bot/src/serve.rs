@@ -31,7 +31,7 @@ use tower_http::{catch_panic::CatchPanicLayer, trace::TraceLayer};
 
 /// Maximum time for a clean stop. By default, Kubernetes kills a pod after 30 s.
 const STOP_WITHIN: Duration = Duration::from_secs(25);
-/// How long the first connections wait for the start, before they get an error.
+/// How long Petrel waits for the database before it answers callers with an error.
 const SILENT_START: Duration = Duration::from_secs(1);
 /// Delay between attempts to listen for database notifications.
 const LISTEN_AGAIN: Duration = Duration::from_secs(1);

@@ -293,7 +293,7 @@ async fn a_takeover_outlasts_a_short_end_of_the_problem_until_it_is_handed_back(
     assert!(env.open_incident().await.escalated.is_some(), "people hear that the problem is back");
     let id = env.open_incident().await.id;
     let card = incident::incident(&env.app, id, false, env.now).await.unwrap().unwrap();
-    assert!(card.text.unwrap().contains("bob took over an earlier incident"));
+    assert!(card.text.unwrap().contains("This came back after bob took over."));
     let who = env.app.gate.who(&bob).await.unwrap().unwrap();
     assert_eq!(env.app.needs(&who, env.now).await.unwrap().incidents.len(), 1, "it needs a person");
     assert!(card.buttons.iter().any(|button| button.label == "Hand back"));

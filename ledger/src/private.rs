@@ -236,6 +236,8 @@ impl PrivatePostgres {
         let mut command = Command::new(self.bin.join(program));
         // Variables such as PGDATA and PGPORT must not affect the server.
         command.args(args).current_dir(&self.dir).env_clear().env("PATH", "/usr/bin:/bin").env("LC_ALL", "C");
+        // Resolve the symbols of libraries once, instead of in the process of each connection.
+        command.env("LD_BIND_NOW", "1");
         if let Some(SystemUser { uid, gid }) = self.user {
             command.uid(uid).gid(gid);
         }

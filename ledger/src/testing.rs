@@ -18,7 +18,8 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 pub async fn fresh(name: &str) -> (Ledger, String) {
     let server = PrivatePostgres::join(&test_dir()).await.expect("the tests' Postgres");
     let (url, owner_url) = server.database(name).await.expect("a fresh database");
-    let connect = Connect { url, connections: 8, keys: test_keys() };
+    // Each connection starts a process of Postgres, which takes longer than most statements.
+    let connect = Connect { url, connections: 5, keys: test_keys() };
     (Ledger::connect(&connect).await.expect("a connection"), owner_url)
 }
 
@@ -28,7 +29,7 @@ pub async fn eventually<L: Look>(what: &str, look: impl AsyncFn() -> L) -> L::Fo
     look_until(what, Duration::from_millis(150), look).await
 }
 
-/// Like [`eventually`], for a moment that passes quickly.
+/// Like [`eventually`], but polls more often, to catch a short-lived state.
 pub async fn as_soon_as<L: Look>(what: &str, look: impl AsyncFn() -> L) -> L::Found {
     look_until(what, SHORTEST_PAUSE, look).await
 }
@@ -40,7 +41,7 @@ async fn look_until<L: Look>(what: &str, longest_pause: Duration, look: impl Asy
             Ok(found) => return found,
             Err(seen) => assert!(begun.elapsed() < PATIENCE, "waited in vain for {what}: {seen:#?}"),
         }
-        // Look less often as time passes, because each look takes processor time from other tests.
+        // Back off, because polling takes CPU time from other tests.
         tokio::time::sleep((begun.elapsed() / 4).clamp(SHORTEST_PAUSE, longest_pause)).await;
     }
 }

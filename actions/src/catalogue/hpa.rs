@@ -137,7 +137,7 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
     })
 }
 
-/// Returns what an autoscaler does at once to a workload that has these replicas now.
+/// Returns the immediate effect of the autoscaler on a workload with `replicas` pods.
 fn impact(replicas: u32, wanted: &Autoscaler, is_new: bool) -> Blast {
     let then = replicas.min(wanted.max).max(wanted.min);
     let change = if then < replicas { PodChange::Removed } else { PodChange::Added };

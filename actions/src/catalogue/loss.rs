@@ -5,7 +5,7 @@ use crate::json::items;
 use ledger::{Blast, ObjectRef};
 use serde_json::Value;
 
-/// The end of each warning about deleted volume claims.
+/// [`check_temporary`] recognises warnings about deleted volume claims by this ending.
 const WITH_DATA: &str = "with all their data";
 const EVICTS: &str =
     "evicts all pods that do not tolerate its NoExecute taint, and ignores disruption budgets";

@@ -15,10 +15,10 @@ const MAX_REQUESTS: u32 = 100;
 /// What Petrel's own requests say about the revision numbers of a Deployment.
 #[derive(Default)]
 pub(super) struct OwnChanges {
-    /// The numbers with which attempts began, newest first. An attempt is a drill, a temporary
-    /// change or a failed change that has ended.
+    /// The first revision number of each attempt, newest first.
+    /// An attempt is a finished drill, temporary change or failed change.
     pub attempts: Vec<u64>,
-    /// The numbers that Petrel has left, because a change failed or somebody asked for a rollback.
+    /// The revision numbers that Petrel rolled back, after a failure or on request.
     pub rolled_back: Vec<u64>,
 }
 
@@ -57,9 +57,14 @@ pub(super) async fn own_changes(
         let view = ledger.view(request.id).await?;
         let uid = &subject.object["metadata"]["uid"];
         let Some(number) = view.and_then(|view| first_revision(&view, uid)) else { continue };
-        own.attempts.extend(is_attempt.then_some(number));
-        own.rolled_back.extend(has_failed.then_some(number));
-        own.rolled_back.extend((!is_attempt).then_some(number - 1));
+        if is_attempt {
+            own.attempts.push(number);
+        } else {
+            own.rolled_back.push(number - 1);
+        }
+        if has_failed {
+            own.rolled_back.push(number);
+        }
     }
     own.attempts.sort_by(|one, other| other.cmp(one));
     Ok(own)
@@ -86,7 +91,7 @@ pub(super) fn previous_release<'a>(
     attempts: &[u64],
 ) -> Option<Release<'a>> {
     let history = history(workload, revisions, attempts);
-    // An old server may have written other defaults, so that no revision equals the template exactly.
+    // An old server may have written other defaults, so that no revision equals the template.
     let is_observed =
         workload["status"]["observedGeneration"].as_i64() >= workload["metadata"]["generation"].as_i64();
     let current = match history.last().filter(|_| is_observed) {
@@ -150,8 +155,8 @@ fn was_undone(workload: &Value) -> bool {
     step.is_some_and(|step| step.contains("/undo/"))
 }
 
-/// Returns true if an undone attempt may have given an old revision of a StatefulSet or DaemonSet
-/// its place before the current one.
+/// Returns true if `previous` may be the revision of an undone attempt, not a release.
+/// Always false for Deployments.
 pub(super) fn is_uncertain(workload: &Value, revisions: &[PodRevision], previous: &PodRevision) -> bool {
     let Some(current) = revisions.last() else { return false };
     workload["kind"] != "Deployment"
@@ -160,8 +165,8 @@ pub(super) fn is_uncertain(workload: &Value, revisions: &[PodRevision], previous
         && revisions.iter().any(|one| previous.age() < one.age() && one.age() < current.age())
 }
 
-/// Returns `now` without the change from `before` to `tried`. Values that somebody has changed
-/// again remain.
+/// Returns `now` without the change from `before` to `tried`.
+/// Values that somebody has changed again remain.
 fn revert(now: &Value, tried: &Value, before: &Value) -> Value {
     if now == tried {
         return before.clone();

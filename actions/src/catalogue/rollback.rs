@@ -94,8 +94,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             "an undone change may have used revision {}, so it may not be the previous release; choose a revision with --to",
             wanted.number
         );
-        blast.notes.push(doubt.clone());
-        blast.with_person = Some(doubt);
+        super::loss::demand_approval(doubt, blast);
     }
     if own.rolled_back.contains(&wanted.number) || was_rolled_back(&revisions, wanted) {
         blast.notes.push(format!(

@@ -23,9 +23,12 @@ pub(super) fn remember(headers: &HeaderMap) {
         let Some(Ok(text)) = header.strip_prefix("299 - ").map(serde_json::from_str::<String>) else {
             continue;
         };
-        let text: String = crate::secret::hide(&text).chars().take(MAX_CHARS).collect();
-        let note = format!("the cluster warns: {text}");
-        // Outside of `with_warnings`, nobody wants them.
+        let text = crate::secret::hide(&text);
+        let note = match text.char_indices().nth(MAX_CHARS) {
+            Some((end, _)) => format!("the cluster warns: {}…", &text[..end]),
+            None => format!("the cluster warns: {text}"),
+        };
+        // Ignore warnings outside `with_warnings`.
         let _ = WARNINGS.try_with(|all| {
             let mut all = all.borrow_mut();
             if all.len() < MAX_WARNINGS && !all.contains(&note) {

@@ -1,6 +1,5 @@
-//! Removes the namespace of a request if its target has none.
-//! Only the cluster knows this for custom kinds. Otherwise the requester could choose the
-//! namespace that the policy checks.
+//! Removes the namespace from a request for a cluster-scoped target, so that the requester cannot
+//! choose the namespace that the policy checks. For custom kinds, only the cluster knows the scope.
 
 use super::{Gate, PLAN_DEADLINE, PlannedRequest, Unplanned};
 use crate::catalogue;
@@ -28,12 +27,13 @@ impl Gate {
             }
             _ => {}
         }
-        loop {
-            let planned = self.plan(id, ask, with_files, who, policy, now).await?;
-            if planned.plan.target.namespace.is_some() || ask.target.namespace.take().is_none() {
-                return Ok(planned);
-            }
+        let planned = self.plan(id, ask, with_files, who, policy, now).await?;
+        if planned.plan.target.namespace.is_some() || ask.target.namespace.is_none() {
+            return Ok(planned);
         }
+        // Only the plan has shown the scope. Plan again, so that all checks see no namespace.
+        ask.target.namespace = None;
+        self.plan(id, ask, with_files, who, policy, now).await
     }
 
     /// Returns whether the target of a runbook has a namespace. Reads only the cluster's kinds.

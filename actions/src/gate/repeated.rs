@@ -19,7 +19,7 @@ pub(super) fn to_store(action: &str, parameters: &Value, keys: &Keys) -> Value {
     stored
 }
 
-/// Returns true if this command, sent at `now`, has made the request.
+/// Returns true if `new`, sent at `now`, repeats the command that created `request`.
 pub(super) fn is_same_command(request: &Request, new: &Ask, keys: &Keys, now: Timestamp) -> bool {
     let (old, target) = (&request.ask, cluster::exact(new.target.clone()));
     let mut parameters = new.parameters.clone();

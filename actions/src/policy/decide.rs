@@ -1,10 +1,10 @@
 //! Decides about requests, in pure functions.
 //! Checks who may read the target, then freezes and caps, and then the first matching rule.
 //!
-//! If a condition cannot be evaluated, the stricter outcome applies.
-//! A freeze, a cap or a refusing rule then counts as matching.
-//! A rule that allows then does not match.
-//! A rule that asks for approval or a reason then applies in addition to the first matching rule.
+//! If a condition cannot be evaluated, the stricter outcome applies:
+//! - A freeze, a cap or a refusing rule counts as matching.
+//! - A rule that allows does not match.
+//! - A rule that asks for approval or a reason applies in addition to the first matching rule.
 
 use super::compiled::{Policy, is_internal};
 use super::evaluate::Evaluation;

@@ -67,7 +67,7 @@ impl Attempt<'_> {
     }
 
     /// Counts the pods that were created since this run began to drain, and that fit on no node.
-    /// Returns no names, because some readers of the request may not see the pods' namespaces (G13).
+    /// Returns no names, because readers of the request may not see all namespaces (G13).
     pub async fn pending_after_drain(&self) -> Option<String> {
         let drains = self.records.iter().filter(|record| {
             record.state == StepState::Done

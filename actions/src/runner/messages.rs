@@ -215,8 +215,8 @@ pub(super) fn not_undone(plan: &Plan, records: &[StepRecord], because: &str, rea
     format!("{because}. {so_far}. Not undone: {reasons}. {}", put_back(plan, records))
 }
 
-/// Returns the message for a run whose objects were deleted. `because` comes last, because cards
-/// warn that a change may still be in effect if its message starts with a failed verification.
+/// Returns the message for a run whose objects were deleted. Keep `because` last: if a message
+/// starts with a failed verification, cards warn that the change may still be in effect.
 pub(super) fn gone(because: &str, reasons: &[String]) -> String {
     format!("{}, so there is nothing to undo ({})", reasons.join("; "), because.trim_end_matches('.'))
 }

@@ -99,8 +99,8 @@ pub(super) fn in_node(node: &Value, now: Timestamp) -> Vec<Sighting> {
         .collect()
 }
 
-/// Returns true if an event is about an object of another namespace. Kubernetes accepts such events,
-/// so everybody who may create events somewhere could report problems everywhere.
+/// Returns true if an event is about an object of another namespace. Kubernetes accepts such
+/// events, so everybody who may create events somewhere could report problems everywhere.
 pub(super) fn is_from_elsewhere(event: &kube::api::DynamicObject) -> bool {
     let about = text(&event.data, "/involvedObject/namespace");
     !about.is_empty() && Some(about) != event.metadata.namespace.as_deref()

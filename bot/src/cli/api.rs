@@ -48,8 +48,8 @@ impl PetrelClient {
         self.call(self.http.get(format!("{}{path}", self.base))).await
     }
 
-    /// Reads a request. Waits while Petrel is away, because the request continues afterwards. Fails
-    /// if Petrel refuses the call, for example because the token has expired.
+    /// Reads a request. Retries without a time limit while Petrel is unreachable or busy.
+    /// Fails if Petrel refuses the call, for example because the token has expired.
     pub async fn request(&self, id: &str) -> Result<Value> {
         let mut has_warned = false;
         loop {

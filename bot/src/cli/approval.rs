@@ -90,7 +90,8 @@ impl GateArgs {
         while approval["state"] == "waiting" {
             match api.get(&format!("/approvals/{id}?wait=50")).await {
                 Ok(answer) if !is_temporary(answer.0) => (approval, failures) = (accepted(answer)?, 0),
-                answer if failures == MAX_FAILURES => bail!("Petrel has stopped responding: {answer:?}"),
+                Ok((status, _)) if failures == MAX_FAILURES => bail!("Petrel keeps answering {status}"),
+                Err(error) if failures == MAX_FAILURES => return Err(error),
                 _ => {
                     failures += 1;
                     tokio::time::sleep(Duration::from_secs(1)).await;

@@ -160,7 +160,7 @@ impl Decider<'_> {
         HealingDecision::Wait(if is_new { escalate(change, self.rooms, &key, &why, None) } else { change })
     }
 
-    /// Describes the decision of a person that the incident has inherited. It stops requests.
+    /// Returns why rules must request nothing: the incident inherited a takeover or a denial.
     fn inherited(&self) -> Option<String> {
         let incident = &self.state.incident;
         match &incident.taken {

@@ -299,7 +299,12 @@ fn text(incident: &Incident, handling: &Handling, fix: Fix, has_reason_field: bo
             false => format!("{words}: {why}."),
         }),
     };
-    let lines: Vec<String> = summary.into_iter().chain(healing).collect();
+    let inherited =
+        incident.taken.as_ref().filter(|_| incident.end.is_none() && incident.attended_by().is_none());
+    let inherited = inherited.map(|(by, _)| {
+        format!("This came back after {by} took over. Rules change nothing until somebody hands it back.")
+    });
+    let lines: Vec<String> = summary.into_iter().chain(inherited).chain(healing).collect();
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 

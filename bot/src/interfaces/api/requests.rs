@@ -21,7 +21,8 @@ use ledger::{Actor, Decided, Person, Refusal, RequestFilter, RequestId, RequestS
 /// Executes one command.
 ///
 /// A change returns a request, a query returns a card. Calls with the same `Idempotency-Key` create
-/// only one request, so clients can safely retry them. A different command with a used key is refused.
+/// only one request, so clients can safely retry them. A different command with a used key is
+/// refused with an error.
 #[utoipa::path(
     post, path = "/api/v1/ask", request_body = AskBody,
     params(("Idempotency-Key" = Option<String>, Header, description = "Up to 150 printable characters")),

@@ -5,7 +5,7 @@ use super::pager::{Pager, PagerMessage};
 use crate::{access::needs::is_silenced, app::App, cards::draw, workers::notice::tell_rooms};
 use heal::incident::{End, Handling, Incident, Silence, Storm, Task};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{DueCall, IncidentId, LedgerError, RequestState, RequestView, Run};
+use ledger::{DueCall, IncidentFilter, IncidentId, LedgerError, RequestState, RequestView, Run};
 use serde_json::json;
 
 /// Delay before retrying after an error, and before checking a silenced incident again.
@@ -170,6 +170,12 @@ fn succeeded(app: &App, due: &DueCall, sent: Result<(), String>) -> bool {
 }
 
 async fn tell_result(app: &App, incident: &Incident) -> Result<(), LedgerError> {
+    // Do not report a recovery below the card of a new incident about the same problem.
+    let group = Some(incident.group.clone());
+    let filter = IncidentFilter { open: true, group, limit: 1, ..IncidentFilter::default() };
+    if !app.ledger.find_incidents(&filter).await?.is_empty() {
+        return Ok(());
+    }
     let fix = match &incident.end {
         Some(End::Healed { request }) => app.ledger.view(*request).await?,
         _ => None,

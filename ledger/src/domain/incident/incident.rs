@@ -159,7 +159,7 @@ impl Incident {
         self.times.recovered.filter(|_| self.end.is_some())
     }
 
-    /// Returns who took over this very incident. An inherited takeover does not count: the person
+    /// Returns who took over this incident. An inherited takeover does not count: the person
     /// may not know that the problem is back, so people must still be notified.
     pub fn attended_by(&self) -> Option<&str> {
         self.taken.as_ref().filter(|(_, at)| *at >= self.times.detected).map(|(by, _)| by.as_str())
@@ -190,8 +190,8 @@ impl Incident {
         self
     }
 
-    /// Assigns the incident to a person. Rules do nothing from now on. Replaces an inherited
-    /// takeover.
+    /// Assigns the incident to a person. Rules do nothing from now on.
+    /// Replaces an inherited takeover.
     pub fn take(self, by: &str, now: Timestamp) -> IncidentResult {
         let mut incident = self.not_ended()?;
         if let Some(by) = incident.attended_by() {
