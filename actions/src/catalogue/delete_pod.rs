@@ -66,8 +66,8 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                 Err(why) => blast.notes.push(format!("the number of pods of its workload is unknown: {why}")),
             }
             if WORKLOADS.contains(&workload.kind.as_str()) {
-                // An empty dry run makes the cluster warn if it would refuse the new pod. Petrel may
-                // lack the right for it, which must not prevent the deletion.
+                // An empty dry run makes the cluster warn if it would refuse the new pod.
+                // Petrel may lack the right for it, which must not prevent the deletion.
                 let _ = subject.cluster.patch(&workload, PatchKind::Merge, &json!({}), true).await;
                 conditions.push(Condition::RolloutComplete { object: workload });
             }
