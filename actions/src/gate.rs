@@ -18,7 +18,7 @@ pub use vote::Ballot;
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError};
 use crate::cluster::{Cluster, Clusters};
 use crate::policy::{Explained, Facts, Policy, PolicyHandle, RequestFacts, Who, refused_by, suggestion};
-use crate::secret::{HIDDEN, hide_typed};
+use crate::secret::{HIDDEN, hide, hide_typed};
 use crate::{catalogue, cluster, gitops, identity, trace};
 use jiff::Timestamp;
 use ledger::{
@@ -391,7 +391,7 @@ impl Gate {
         };
         match tokio::time::timeout(PLAN_DEADLINE, cluster::with_warnings(action.plan(context))).await {
             Ok((Ok(mut plan), warnings)) => {
-                plan.blast.notes.extend(warnings);
+                cluster::add_warnings(&mut plan, warnings);
                 gitops::warn(&of_person, &mut plan).await;
                 let mut shown = catalogue::shown(&plan, self.ledger.keys());
                 let warning = policy.frozen_start(Facts { asked, plan: &shown.plan });
@@ -418,8 +418,9 @@ impl Gate {
         now: Timestamp,
     ) -> Result<Submitted, LedgerError> {
         let (because, rule, submitted) = match unplanned {
-            Unplanned::NoPlan(why) => (why.clone(), None, Submitted::NoPlan(why)),
-            Unplanned::Nothing(why) => (why.clone(), None, Submitted::Nothing(why)),
+            // These reasons can quote parameters and objects of the cluster.
+            Unplanned::NoPlan(why) => (hide(&why), None, Submitted::NoPlan(hide(&why))),
+            Unplanned::Nothing(why) => (hide(&why), None, Submitted::Nothing(hide(&why))),
             Unplanned::Declined(refusal) => (refusal.to_string(), None, Submitted::Refused(refusal)),
             Unplanned::Refused(Explained { decision, .. }) => {
                 let Decision::Refuse { rule, reason } = decision else {

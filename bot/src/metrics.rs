@@ -46,6 +46,10 @@ struct Inspected {
     check_type: String,
 }
 
+/// A gauge without labels that has no sample until it is set. A 0 after each start of Petrel would
+/// reset the alerts that use it.
+type LateGauge = Family<[(&'static str, &'static str); 0], Gauge>;
+
 pub struct Metrics {
     registry: Registry,
     /// Metrics whose names do not begin with `petrel_`.
@@ -73,8 +77,8 @@ pub struct Metrics {
     incidents: Gauge,
     blocked_rules: Gauge,
     storms: Gauge,
-    unreachable: Gauge,
-    unwatchable: Gauge,
+    unreachable: LateGauge,
+    unwatchable: LateGauge,
     refused_files: Family<OfFile, Gauge>,
     panics: Counter,
     unsealed_age: Gauge<f64, AtomicU64>,
@@ -269,11 +273,11 @@ impl Metrics {
     }
 
     pub fn unreachable_clusters(&self, count: usize) {
-        self.unreachable.set(i64::try_from(count).unwrap_or(i64::MAX));
+        self.unreachable.get_or_create(&[]).set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
     pub fn unwatchable_clusters(&self, count: usize) {
-        self.unwatchable.set(i64::try_from(count).unwrap_or(i64::MAX));
+        self.unwatchable.get_or_create(&[]).set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
     /// Records whether the changed policy or rule file has errors. `file` is `policy` or `rules`.
@@ -337,6 +341,10 @@ mod tests {
         metrics.expect_chat_connection("discord");
         let _open = metrics.chat_connection("slack");
         drop(metrics.chat_connection("slack"));
+        let early = metrics.text(&Gauges::default());
+        for name in ["\npetrel_unreachable_clusters", "\npetrel_unwatchable_clusters"] {
+            assert!(!early.contains(name), "Petrel has not asked the clusters yet:\n{early}");
+        }
         metrics.unreachable_clusters(1);
         metrics.unwatchable_clusters(2);
         metrics.inspected("prod-eu", "nodes", true, Duration::from_millis(500));
@@ -353,8 +361,8 @@ mod tests {
             "petrel_chat_connected{platform=\"discord\"} 0",
             "petrel_chat_connected{platform=\"slack\"} 1",
             "petrel_unsealed_entry_age_seconds 0.5",
-            "petrel_unreachable_clusters 1",
-            "petrel_unwatchable_clusters 2",
+            "petrel_unreachable_clusters{} 1",
+            "petrel_unwatchable_clusters{} 2",
             "petrel_checkpoint_failures_total 0",
             "\ninspection_success_total{host=\"prod-eu\",check_type=\"nodes\"} 1",
             "\ninspection_duration_seconds{host=\"prod-eu\",check_type=\"nodes\"} 0.5",

@@ -75,6 +75,22 @@ tests:
               summary: Petrel cannot write checkpoints of the audit log
               description: "Without checkpoints, nobody would notice if the newest entries were deleted. Look at the volume of [audit] checkpoint_dir. Petrel's log says why writing fails."
 
+  - name: a restart of Petrel does not reset the alert about a cluster, and an answer ends it at once
+    interval: 1m
+    input_series:
+      - {series: 'petrel_unreachable_clusters{pod="old"}', values: 1 1 1 stale}
+      - {series: 'petrel_unreachable_clusters{pod="new"}', values: _ _ _ _ _ 1 1 0}
+    alert_rule_test:
+      - {alertname: PetrelClusterUnreachable, eval_time: 4m}
+      - alertname: PetrelClusterUnreachable
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Petrel cannot reach a cluster
+              description: "1 clusters do not answer. Until they do, Petrel cannot change or heal them. To see their names and the reasons, type `clusters` in a chat or the console, or run `petrel check`."
+      - {alertname: PetrelClusterUnreachable, eval_time: 7m}
+
   - name: the paging service fails once, and later refuses every event
     interval: 1m
     input_series:

@@ -6,7 +6,10 @@ use bot::{
     app::App,
     workers::{call, notice},
 };
-use heal::react::reconciler;
+use heal::react::{
+    people::{Intervention, intervene},
+    reconciler,
+};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Ask, CardSubject, Delivery, Person, Place, Related, Request, RequestId, Take,
@@ -60,11 +63,14 @@ async fn server(answer: &str) -> (String, Arc<Mutex<Vec<Value>>>) {
 
 /// Reports a critical alert and reconciles its incident.
 async fn report(app: &App, status: &str) {
+    report_about(app, "checkout", status, Timestamp::now() - SignedDuration::from_mins(20)).await;
+}
+
+async fn report_about(app: &App, deployment: &str, status: &str, began: Timestamp) {
     let now = Timestamp::now();
-    let began = now - SignedDuration::from_mins(20);
     let alert = json!({
         "status": status, "startsAt": began, "endsAt": now,
-        "labels": {"alertname": "Sick", "severity": "critical", "namespace": "shop", "deployment": "checkout", "cluster": "dead"},
+        "labels": {"alertname": "Sick", "severity": "critical", "namespace": "shop", "deployment": deployment, "cluster": "dead"},
     });
     environment::report(app, json!([alert]), now).await;
     let lease = SignedDuration::from_secs(30);
@@ -113,12 +119,12 @@ async fn page_and_resolve(database: &str, path: &str, forged: Option<&str>) {
 
     tokio::spawn(call::work(app.clone()));
     eventually("the page", async || heard.lock().unwrap().len() == 1).await;
-    heal::react::people::intervene(
+    intervene(
         &app.healer,
         &"console:bob".parse().unwrap(),
         &bob.person,
         id,
-        &heal::react::people::Intervention::TakeOver,
+        &Intervention::TakeOver,
         Timestamp::now(),
     )
     .await
@@ -142,6 +148,32 @@ async fn page_and_resolve(database: &str, path: &str, forged: Option<&str>) {
         app.ledger.due_calls().await.unwrap().is_empty()
     };
     eventually("the line about its end", ended).await;
+    app.stop.cancel();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_recovery_is_reported_if_the_problem_has_returned() {
+    let config = "[[cluster]]\nname = \"dead\"\nserver = \"http://127.0.0.1:9\"\ntimeout_s = 1\n\
+        [[room]]\nplace = \"console:alerts\"\nnotices = [\"incidents\"]\n";
+    let app = app(ledger("call_returned").await, config, POLICY);
+    let (actor, bob) = (testing::actor("bob"), Person("bob".into()));
+    let began = Timestamp::now() - SignedDuration::from_mins(20);
+    for name in ["checkout", "cart"] {
+        report_about(&app, name, "firing", began).await;
+        let id = app.ledger.incidents(true, 1).await.unwrap().pop().unwrap().0.id;
+        intervene(&app.healer, &actor, &bob, id, &Intervention::TakeOver, Timestamp::now()).await.unwrap();
+        report_about(&app, name, "resolved", began).await;
+    }
+    report_about(&app, "checkout", "firing", Timestamp::now()).await;
+    tokio::spawn(call::work(app.clone()));
+    eventually("all calls", async || app.ledger.due_calls().await.unwrap().is_empty()).await;
+    let sent = app.ledger.claim_deliveries("console", "w", Duration::ZERO, &Take::of(99)).await.unwrap();
+    let said = |delivery: Delivery| match delivery.subject {
+        CardSubject::Said(card) => Some(card["title"].to_string()),
+        CardSubject::Request(_) | CardSubject::Incident(_) => None,
+    };
+    let lines: Vec<String> = sent.into_iter().filter_map(said).collect();
+    assert!(matches!(&lines[..], [line] if line.contains("cart: recovered")), "{lines:?}");
     app.stop.cancel();
 }
 

@@ -187,6 +187,17 @@ fn asking_for_approval() -> RequestView {
 }
 
 #[test]
+fn a_question_shows_a_list_of_texts_as_lines() {
+    let mut view = asking();
+    if let Some(Run { question: Some(RunQuestion { asks, .. }), .. }) = &mut view.run {
+        let show = json!(["Data to move: 512 MB", "Replicas to move: 24"]);
+        *asks = Asks::Approval { quorum: ledger::testing::quorum(1), show };
+    }
+    let text = shown(&view);
+    assert!(text.contains("  Data to move: 512 MB\n  Replicas to move: 24\n"), "{text}");
+}
+
+#[test]
 fn the_card_of_a_long_run_counts_steps_and_items() {
     let mut view = asking();
     let plan = &mut view.request.plan;

@@ -119,7 +119,7 @@ fn an_unknown_command_of_kubectl_is_named_by_its_verb() {
         let told = wrong(line);
         assert!(told.contains("Petrel has no `edit`") && told.contains("`apply`"), "{told}");
     }
-    assert!(wrong("kubectl -n shop port-forward web 80").contains("there is no command 'port-forward'"));
+    assert!(wrong("kubectl -n shop certificate approve x").contains("there is no command 'certificate'"));
 }
 
 #[test]
@@ -188,6 +188,8 @@ fn changes_in_kubectls_words_get_the_same_command_of_petrel() {
     let container = wrong("logs deploy/web -c app -n shop");
     assert!(container.contains("`logs deploy/web --container app -n shop`"), "{container}");
     assert!(wrong("status").contains("Did you mean `incidents`?"));
+    let help = bot::commands::grammar::command_help(Some("status"));
+    assert_eq!(help.text.as_deref(), Some("Did you mean `help incidents`?"));
 }
 
 #[test]
@@ -199,6 +201,11 @@ fn the_options_context_and_replicas_of_kubectl_are_accepted() {
         ("scale deploy/web --replicas 3 -n shop --context prod-eu", "scale deploy/web 3 -n shop -c prod-eu"),
     ] {
         assert_eq!(typed(line).unwrap().canonical(), canonical);
+    }
+    for line in ["scale web --replicas=-99", "kubectl scale deploy/web --replicas -1 -n shop -c prod-eu"] {
+        let answer = wrong(line);
+        assert!(answer.contains("a whole number of 0 or more"), "{answer}");
+        assert!(!answer.contains("Did you mean"), "{answer}");
     }
     assert!(typed("scale deploy/web --replicas=-1 -n shop -c prod-eu").is_err());
 }
@@ -213,6 +220,18 @@ fn habits_from_other_tools_get_advice() {
         ("resolve 90704eaa", "An incident ends by itself"),
         ("Close 90704eaa", "`silence ID`"),
         ("delete deploy checkout", "Petrel has no general `delete`"),
+        ("health", "Did you mean `incidents`?"),
+        ("list clusters", "Did you mean `clusters`?"),
+        ("ls pods -n shop -c prod-eu", "Did you mean `get pods -n shop -c prod-eu`?"),
+        ("show deploy/web -n shop -c prod-eu", "Did you mean `describe deploy/web -n shop -c prod-eu`?"),
+        ("start", "Did you mean `help`?"),
+        ("kubectl version", "Did you mean `clusters`?"),
+        ("kubectl auth can-i get pods", "Did you mean `whoami`?"),
+        ("stop deploy/web", "`cancel ID` stops a request"),
+        ("kubectl create job x --from=cj/y", "`run-job cj/NAME`"),
+        ("kubectl patch deploy web", "`apply` creates or changes any object"),
+        ("kubectl port-forward web 80", "Petrel opens no connection"),
+        ("lgtm", "`approve ID`"),
         ("rest", "Did you mean restart?"),
         ("helm list", "Did you mean `releases`?"),
         ("approve", "`requests` lists the open requests"),
@@ -308,6 +327,8 @@ fn completion_offers_only_valid_words() {
     };
     let offered = |text: &str| complete(text, text.len(), &context, &names);
     assert_eq!(offered("scal"), ["scale", "scale-nodes"]);
+    assert_eq!(offered("status"), ["incidents"]);
+    assert_eq!(offered("pods"), ["get pods"]);
     assert_eq!(offered("scale deploy/ch"), ["deploy/checkout"]);
     assert_eq!(offered("scale deploy/cart 3 -c prod"), ["prod-eu", "prod-us"]);
     assert_eq!(offered("scale deploy/cart 3 -c prod-eu -n "), ["shop"]);

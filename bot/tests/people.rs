@@ -1,13 +1,19 @@
 //! Tests the command `people`, which links identities, and attempts to steal identities. In the
 //! policy file, bob has the identities `console:bob` and `slack:T1:UBOB`.
 
+use crate::browser::Browser;
 use crate::environment::{Environment, ROOM, app, ledger};
-use bot::{cards::draw, commands::answer::answer_line, workers::inbox};
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use bot::{cards::draw, commands::answer::answer_line, serve, workers::inbox};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Arrival, ChatEvent, LinkOffer, Person, Place, Redeemed, RequestFilter, RequestId, RequestState,
-    Take, testing::eventually,
+    Actor, Arrival, ChatEvent, LinkOffer, Passkey, Person, Place, Redeemed, RequestFilter, RequestId,
+    RequestState, Take, testing::eventually,
 };
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
+use serde_json::json;
+use sha2::{Digest, Sha256};
 use std::{collections::BTreeSet, time::Duration};
 
 const NEW: &str = "discord:G1:77";
@@ -205,6 +211,22 @@ async fn a_person_is_notified_of_a_new_identity_in_every_chat_where_petrel_knows
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replayed_message_cannot_use_an_expired_code() {
+    let app = app(ledger("people_replayed").await, "[[room]]\nplace = \"console:ops\"\n", SEVERAL_CHATS);
+    // Both messages are from a time when the code was valid.
+    let then = Timestamp::now() - SignedDuration::from_mins(11);
+    let say = async |who: &str, line: &str| {
+        let (id, place, actor) = (RequestId::new(), Place("console:ops".into()), who.parse().unwrap());
+        let reply = answer_line(&app, id, &actor, Some(&place), &id.to_string(), line, then).await;
+        format!("{:?}", reply.unwrap())
+    };
+    let offered = say("console:bob", "people link").await;
+    let code = offered.split('`').nth(1).unwrap_or_else(|| panic!("no code in {offered}"));
+    let refused = say("console:new", code).await;
+    assert!(refused.contains("The code is not valid"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_person_is_notified_of_every_new_passkey() {
     let env = Environment::new("people_passkey").await;
     for _ in 0..2 {
@@ -215,4 +237,49 @@ async fn a_person_is_notified_of_every_new_passkey() {
         cards.iter().filter(|card| card.title.contains("A passkey was added")).count() == 2
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_of_the_confirmation_of_a_new_passkey_adds_no_other_one() {
+    let config = "[server]\npublic_url = \"http://localhost\"\n[[room]]\nplace = \"console:ops\"\n\
+        [console]\nperson = [{ person = \"bob\", token_env = \"bob\" }]\n";
+    let app = app(ledger("people_copied").await, config, SEVERAL_CHATS);
+    let (random, algorithm) = (SystemRandom::new(), &ECDSA_P256_SHA256_ASN1_SIGNING);
+    let document = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
+    let pair = EcdsaKeyPair::from_pkcs8(algorithm, document.as_ref(), &random).unwrap();
+    // This passkey has no counter, so Petrel cannot notice a copy of its response.
+    let key = pair.public_key().as_ref().to_vec();
+    let first = Passkey { id: "first".into(), key, counter: 0, added_at: Timestamp::now() };
+    app.ledger.add_passkey(&Person("bob".into()), &"console:bob".parse().unwrap(), &first).await.unwrap();
+
+    let bob = Browser::sign_in(serve::router(app), "bob").await;
+    let (csrf, page) = (bob.csrf().await, bob.get("/passkeys").await.text);
+    let challenge = page.split("data-passkey=\"").nth(1).unwrap().split('"').next().unwrap();
+    let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
+    let client_data = |kind: &str, challenge: &str| {
+        json!({"type": kind, "challenge": challenge, "origin": "http://localhost"}).to_string()
+    };
+    let header = hex::decode("3059301306072a8648ce3d020106082a8648ce3d03010703420004").unwrap();
+    let [own, stolen] = [1u8, 2].map(|byte| encode(&[header.clone(), vec![byte; 64]].concat()));
+    let authenticator = [Sha256::digest("localhost").to_vec(), vec![0b101, 0, 0, 0, 0]].concat();
+    let confirmed = client_data("webauthn.get", &encode(format!("{challenge}{own}").as_bytes()));
+    let message = [authenticator.clone(), Sha256::digest(&confirmed).to_vec()].concat();
+    let signature = encode(pair.sign(&random, &message).unwrap().as_ref());
+    let created = encode(client_data("webauthn.create", challenge).as_bytes());
+    let (confirmed, authenticator) = (encode(confirmed.as_bytes()), encode(&authenticator));
+    for (key, is_added) in [(stolen, false), (own, true)] {
+        let fields: [(&str, &str); 9] = [
+            ("csrf", &csrf),
+            ("id", "first"),
+            ("client_data", &confirmed),
+            ("authenticator", &authenticator),
+            ("signature", &signature),
+            ("new_id", "second"),
+            ("new_client_data", &created),
+            ("new_authenticator", &authenticator),
+            ("new_key", &key),
+        ];
+        let page = bob.post("/passkeys", &fields, "text/html").await;
+        assert_eq!(page.status.is_redirection(), is_added, "{}", page.text);
+    }
 }

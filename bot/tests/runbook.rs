@@ -1,5 +1,6 @@
 //! Tests runbooks, from the file to the command in a chat.
 
+use crate::browser::Browser;
 use crate::environment::{Environment, POLICY, ROOM, actor};
 use crate::script::namespaces;
 use bot::cards::Card;
@@ -7,6 +8,8 @@ use jiff::Timestamp;
 use ledger::testing::eventually;
 use serde_json::json;
 use std::fs;
+
+const CONSOLE: &str = "[console]\nperson = [{ person = \"ann\", token_env = \"ann\" }]\n";
 
 const GROW: &str = r#"runbook "web-grow" {
   about "Set the replicas that the ConfigMap says"
@@ -51,7 +54,7 @@ async fn under(policy: &str, name: &str) -> (Environment, tempfile::TempDir) {
     fs::write(folder.path().join("ask.heal"), ASK).unwrap();
     fs::write(folder.path().join("tell.heal"), TELL).unwrap();
     let config = format!(
-        "{ROOM}[[room]]\nplace = \"console:lobby\"\n[heal]\nrules = \"{}\"\n[sandbox.limits]\nmemory = 1_000_000_000\n",
+        "{ROOM}[[room]]\nplace = \"console:lobby\"\n[heal]\nrules = \"{}\"\n[sandbox.limits]\nmemory = 1_000_000_000\n{CONSOLE}",
         folder.path().display()
     );
     let env = Environment::under(policy, name, &config).await;
@@ -115,6 +118,8 @@ async fn waiting_lists_a_run_that_needs_a_decision_for_those_who_may_decide() {
     assert_eq!(env.click("bob", "approve", &card).await, None);
     let card = own_card(&env, "Needs a decision").await;
     assert!(can_approve(&env, "bob", &card).await && !can_approve(&env, "ann", &card).await);
+    let home = Browser::sign_in(bot::serve::router(env.app.clone()), "ann").await.get("/").await.text;
+    assert!(home.contains("Waiting for a decision"), "{home}");
     let bob = env.post("bob", "waiting").await.unwrap();
     assert!(bob.contains("1 request needs your approval"), "{bob}");
     let ann = env.post("ann", "waiting").await.unwrap();

@@ -9,7 +9,7 @@ mod place;
 mod shared;
 
 pub use error::PrivateError;
-pub use shared::{TEST_KEY, tables_with, test_dir, test_keys};
+pub use shared::{TEST_KEY, tables_with, test_database, test_dir, test_keys};
 
 use crate::Ledger;
 use error::file;
@@ -33,11 +33,10 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// running, and the next `start` in the same directory takes it over.
 #[derive(Debug)]
 pub struct PrivatePostgres {
-    bin: PathBuf,
     dir: PathBuf,
     socket: PathBuf,
     user: Option<SystemUser>,
-    /// The lock of the directory. `None` for a server that several processes share (`join`).
+    /// The lock of the directory. `None` for a server that several processes share.
     _lock: Option<File>,
 }
 
@@ -53,7 +52,7 @@ impl PrivatePostgres {
             Err(TryLockError::Error(source)) => return Err(file("lock", dir)(source)),
         }
         let mut server = PrivatePostgres::prepare(dir).await?;
-        server.up("").await?;
+        server.up("").await?.close().await?;
         Ledger::migrate(&server.owner_url(), SERVING).await?;
         server._lock = Some(lock);
         Ok(server)
@@ -84,28 +83,28 @@ impl PrivatePostgres {
         Ok(())
     }
 
-    /// Finds the PostgreSQL binaries, and creates missing directories and database files.
+    /// Creates missing directories and database files.
     async fn prepare(dir: &Path) -> Result<PrivatePostgres, PrivateError> {
         let dir = fs::canonicalize(dir).map_err(file("find", dir))?;
         let (dir, user) = match rustix::process::geteuid().is_root() {
             true => (within_reach(&dir)?, Some(nobody())),
             false => (dir, None),
         };
-        let data = dir.join("data");
-        let version = fs::read_to_string(data.join("PG_VERSION")).ok().map(|v| v.trim().to_string());
-        let bin = match installed(version.as_deref()).await {
-            Some(bin) => bin,
-            None => match version {
-                Some(version) => return Err(PrivateError::OtherVersion { dir, version }),
-                None => return Err(PrivateError::NotInstalled),
-            },
-        };
         let socket = socket_dir(&dir, user)?;
-        let server = PrivatePostgres { bin, dir, socket, user, _lock: None };
-        if !data.exists() {
+        let server = PrivatePostgres { dir, socket, user, _lock: None };
+        if !server.data().exists() {
             server.initdb().await?;
         }
         Ok(server)
+    }
+
+    /// Finds the directory of the PostgreSQL binaries whose version fits the database files.
+    async fn binaries(&self) -> Result<PathBuf, PrivateError> {
+        let version = fs::read_to_string(self.data().join("PG_VERSION")).ok().map(|v| v.trim().to_string());
+        installed(version.as_deref()).await.ok_or_else(|| match version {
+            Some(version) => PrivateError::OtherVersion { dir: self.dir.clone(), version },
+            None => PrivateError::NotInstalled,
+        })
     }
 
     /// Creates the database files in a temporary directory and renames it. A crash cannot leave
@@ -142,8 +141,8 @@ impl PrivatePostgres {
     }
 
     /// Connects to the running server, or starts it with these options. Then creates the roles and
-    /// the database if they do not exist.
-    async fn up(&self, options: &str) -> Result<(), PrivateError> {
+    /// the database if they do not exist. Returns a connection as the administrator.
+    async fn up(&self, options: &str) -> Result<PgConnection, PrivateError> {
         let mut admin = match self.admin("postgres").await {
             Ok(admin) => admin,
             Err(_) => self.launch(options).await?,
@@ -161,13 +160,14 @@ impl PrivatePostgres {
         if known.is_none() {
             admin.execute(AssertSqlSafe(format!("create database petrel owner {OWNER}"))).await?;
         }
-        admin.close().await?;
-        Ok(())
+        Ok(admin)
     }
 
     /// Starts the server and waits until it accepts connections, even if an earlier server is still
     /// shutting down. The server itself detects a stale pid file.
     async fn launch(&self, options: &str) -> Result<PgConnection, PrivateError> {
+        // Fail at once if the binaries are missing.
+        self.binaries().await?;
         let conf = self.data().join("postgresql.conf");
         fs::write(&conf, self.settings()).map_err(file("write", &conf))?;
         // Keep the server log of the previous start.
@@ -233,7 +233,8 @@ impl PrivatePostgres {
     }
 
     async fn program(&self, program: &'static str, args: &[&str]) -> Result<(), PrivateError> {
-        let mut command = Command::new(self.bin.join(program));
+        let path = self.binaries().await?.join(program);
+        let mut command = Command::new(&path);
         // Variables such as PGDATA and PGPORT must not affect the server.
         command.args(args).current_dir(&self.dir).env_clear().env("PATH", "/usr/bin:/bin").env("LC_ALL", "C");
         // Resolve the symbols of libraries once, instead of in the process of each connection.
@@ -241,7 +242,7 @@ impl PrivatePostgres {
         if let Some(SystemUser { uid, gid }) = self.user {
             command.uid(uid).gid(gid);
         }
-        let output = command.output().await.map_err(file("run", &self.bin.join(program)))?;
+        let output = command.output().await.map_err(file("run", &path))?;
         if output.status.success() {
             return Ok(());
         }

@@ -1,6 +1,6 @@
 //! Helpers for the tests of all crates: a fresh database, example requests, and waiting.
 
-use crate::private::{PrivatePostgres, test_dir, test_keys};
+use crate::private::{test_database, test_keys};
 use crate::{
     Actor, Ask, Blast, Condition, Connect, Decision, Flow, Ledger, ObjectRef, PatchKind, Person, Place, Plan,
     Quorum, Request, RequestId, Result, Risk, Shown, Step, Target, Verdict, Verify, Vote,
@@ -16,8 +16,7 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 
 /// Creates a migrated database. Returns a connection as the serving role, and the owner's URL.
 pub async fn fresh(name: &str) -> (Ledger, String) {
-    let server = PrivatePostgres::join(&test_dir()).await.expect("the tests' Postgres");
-    let (url, owner_url) = server.database(name).await.expect("a fresh database");
+    let (url, owner_url) = test_database(name).await.expect("a fresh database");
     // Each connection starts a process of Postgres, which takes longer than most statements.
     let connect = Connect { url, connections: 5, keys: test_keys() };
     (Ledger::connect(&connect).await.expect("a connection"), owner_url)

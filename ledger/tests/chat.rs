@@ -4,7 +4,7 @@ use crate::support::{connect, eventually, fresh, owner, typed};
 use jiff::Timestamp;
 use ledger::{
     Actor, Arrival, CardSubject, ChatEvent, Delivery, GatewaySession, Ledger, Place, RequestId, Take, Wake,
-    private::{PrivatePostgres, test_dir},
+    private::test_database,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -257,8 +257,7 @@ async fn a_lease_has_one_holder_and_its_epoch_grows_with_each_change() {
 
 #[tokio::test]
 async fn events_of_a_dead_process_are_claimed_at_once_and_those_of_a_living_one_are_not() {
-    let server = PrivatePostgres::join(&test_dir()).await.unwrap();
-    let (url, _) = server.database("orphaned").await.unwrap();
+    let (url, _) = test_database("orphaned").await.unwrap();
     let (first, heir) = (connect(url.clone()).await, connect(url).await);
     let inbound =
         first.receive(&typed("k", "ann", "help"), "first", LONG, Timestamp::now()).await.unwrap().unwrap();
@@ -282,8 +281,7 @@ async fn events_of_a_dead_process_are_claimed_at_once_and_those_of_a_living_one_
 
 #[tokio::test]
 async fn only_the_lease_of_a_dead_process_can_be_taken_over_at_once() {
-    let server = PrivatePostgres::join(&test_dir()).await.unwrap();
-    let (url, _) = server.database("inherited").await.unwrap();
+    let (url, _) = test_database("inherited").await.unwrap();
     let (listener, heir) = (connect(url.clone()).await, connect(url).await);
     let held = listener.take_lease("gateway", "listener", LONG).await.unwrap().expect("nobody holds it");
     assert_eq!(heir.inherit_lease("gateway", "heir", LONG).await.unwrap(), None, "it lives");

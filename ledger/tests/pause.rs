@@ -65,6 +65,27 @@ async fn a_run_that_asks_is_free_again_after_the_first_answer_to_this_question()
 }
 
 #[tokio::test]
+async fn if_the_approval_needed_a_passkey_so_do_approving_the_rest_and_skipping() {
+    let (ledger, _) = fresh("answer_passkey").await;
+    let guarded = Decision::Needs { rule: "prod".into(), quorum: Quorum { passkey: true, ..quorum(1) } };
+    // One approval is not enough, so the first run keeps waiting and no worker can claim it.
+    let rest = Asks::Approval { quorum: quorum(2), show: serde_json::Value::Null };
+    for (name, asks, choice) in
+        [("web", rest, RunChoice::Approve), ("api", question(3).asks, RunChoice::Skip)]
+    {
+        let request = submitted(&ledger, name, guarded.clone()).await;
+        let (bob, asked) = (given("bob", choice), RunQuestion { asks, ..question(3) });
+        ledger.confirm_with_passkey(request.id, &bob.person, &request.digest).await.unwrap();
+        cast(&ledger, request.id, &vote(&request, "bob")).await.unwrap();
+        pause(&ledger, &claimed(&ledger, "w1", LEASE).await, &asked).await;
+        let refused = ledger.answer(request.id, &bob, None).await.unwrap();
+        assert_eq!(refused, Decided::Refused(Refusal::Passkey), "he has confirmed only the plan");
+        ledger.confirm_with_passkey(request.id, &bob.person, &asked.digest()).await.unwrap();
+        assert!(matches!(ledger.answer(request.id, &bob, None).await.unwrap(), Decided::Accepted(_)));
+    }
+}
+
+#[tokio::test]
 async fn a_typed_answer_that_is_older_than_the_question_does_not_count() {
     let (ledger, _) = fresh("answer_older").await;
     let (request, _) = asking(&ledger).await;

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use ledger::event::{Event, Fingerprint, Origin, Severity, State, Subject, Workload};
 use ledger::incident::{Alert, Group, Handling, Incident, assign_to_incident};
-use ledger::private::{PrivatePostgres, test_dir, test_keys};
+use ledger::private::{test_database, test_keys};
 pub use ledger::testing::*;
 use ledger::{ChatEvent::Line, *};
 use std::time::Duration;
@@ -18,8 +18,7 @@ pub async fn owner(url: &str) -> sqlx::PgPool {
 
 /// Like [`fresh`], with an additional connection of the serving role for SQL.
 pub async fn fresh_with_sql(name: &str) -> (Ledger, sqlx::PgPool) {
-    let server = PrivatePostgres::join(&test_dir()).await.expect("the tests' Postgres");
-    let (url, _) = server.database(name).await.expect("a fresh database");
+    let (url, _) = test_database(name).await.expect("a fresh database");
     let pool = sqlx::postgres::PgPoolOptions::new().max_connections(2).connect(&url).await.expect("connect");
     (Ledger::connect(&Connect { url, connections: 20, keys: test_keys() }).await.expect("connect"), pool)
 }

@@ -10,7 +10,7 @@ use crate::proxy::Proxy;
 use crate::slack::{self, Slack};
 use crate::{hook, wait};
 use anyhow::{Context, Result};
-use ledger::private::{PrivatePostgres, test_dir};
+use ledger::private::{PrivatePostgres, test_database};
 use ledger::{Connect, Ledger};
 use std::future::ready;
 use std::path::{Path, PathBuf};
@@ -161,10 +161,7 @@ impl Environment {
                 let urls = (postgres.url(), postgres.owner_url());
                 (folder, Some(postgres), urls)
             }
-            None => {
-                let shared = PrivatePostgres::join(&test_dir()).await?;
-                (tempfile::tempdir()?, None, shared.database("e2e").await?)
-            }
+            None => (tempfile::tempdir()?, None, test_database("e2e").await?),
         };
         let proxy = Proxy::start(&url).await?;
         let database_url = if proxied { proxy.url.clone() } else { url.clone() };

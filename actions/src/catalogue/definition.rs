@@ -154,13 +154,26 @@ impl Definition {
             let here = self.parameters.iter().filter(move |one| one.place == place);
             here.flat_map(move |one| one.written(&parameters[one.key()]))
         };
+        // A value that looks like an option goes after `--`. Only a change such as `-1` needs none.
+        let is_like_option = |one: &Parameter| {
+            one.place == ParameterPosition::AfterTarget
+                && one.kind != Kind::Change
+                && one.written(&parameters[one.key()]).iter().any(|word| word.starts_with('-'))
+        };
+        let are_last = self.parameters.iter().any(is_like_option);
         let mut words = vec![self.name.to_string()];
         words.extend(written(ParameterPosition::BeforeTarget));
         words.push(format!("{}/{}", target.kind.to_ascii_lowercase(), target.name));
-        words.extend(written(ParameterPosition::AfterTarget));
+        if !are_last {
+            words.extend(written(ParameterPosition::AfterTarget));
+        }
         words.extend(written(ParameterPosition::Option));
         words.extend(target.namespace.iter().flat_map(|name| ["-n".to_string(), name.clone()]));
         words.extend(["-c".to_string(), target.cluster.clone()]);
+        if are_last {
+            words.push("--".into());
+            words.extend(written(ParameterPosition::AfterTarget));
+        }
         words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ")
     }
 

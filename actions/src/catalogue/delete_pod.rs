@@ -54,13 +54,16 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         .on(std::slice::from_ref(pod), &mut blast);
     let mut conditions = vec![Condition::Gone { object: subject.reference.clone() }];
     let mut risk = Risk::Medium;
+    // The notes name the pod, because a runbook shows the notes of all its steps in one list.
+    let name = subject.words();
     match owner(&subject).await? {
         Some((workload, siblings)) => {
             match siblings {
                 Ok(siblings) => {
                     blast.of = siblings.max(1);
                     if siblings == 1 {
-                        blast.notes.push("this is the only pod of its workload".into());
+                        let ObjectRef { kind, name: owner, .. } = &workload;
+                        blast.notes.push(format!("{name} is the only pod of {kind} {owner}"));
                     }
                 }
                 Err(why) => blast.notes.push(format!("the number of pods of its workload is unknown: {why}")),
@@ -73,7 +76,7 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             }
         }
         None => {
-            blast.notes.push("this pod has no controller, so nothing replaces it".into());
+            blast.notes.push(format!("{name} has no controller, so nothing replaces it"));
             risk = Risk::High;
         }
     }

@@ -172,6 +172,15 @@ mod tests {
     }
 
     #[test]
+    fn a_value_never_becomes_an_option() {
+        let target = Target::new("prod", None, "Any", "web");
+        let line = |name: &str, parameters| action(name).unwrap().definition().line(&target, &parameters);
+        let values = serde_json::json!({"values": {"--at": "02:00", "A": "1"}});
+        assert_eq!(line("config-set", values), "config-set any/web -c prod -- --at=02:00 A=1");
+        assert_eq!(line("scale", serde_json::json!({"replicas": "-1"})), "scale any/web -1 -c prod");
+    }
+
+    #[test]
     fn parameters_by_name_are_checked_like_typed_ones() {
         let given = |value: serde_json::Value| value.as_object().cloned().unwrap();
         let scale = action("scale").unwrap();

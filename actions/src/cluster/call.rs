@@ -141,8 +141,9 @@ impl Cluster {
         &self,
         timeout: Duration,
     ) -> Result<(tokio::sync::SemaphorePermit<'_>, kube::Client)> {
-        self.breaker(|breaker| breaker.admit(Instant::now(), timeout * 2)).map_err(|wait| {
-            ClusterError::Open { cluster: self.name().to_string(), retry_in_s: wait.as_secs() + 1 }
+        self.breaker(|breaker| breaker.admit(Instant::now(), timeout * 2)).map_err(|_| {
+            let why = self.0.last_failure.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            ClusterError::Open { cluster: self.name().to_string(), why }
         })?;
         // An error here does not mean that the cluster is down.
         let prepared = tokio::time::timeout(timeout, async {
@@ -156,9 +157,10 @@ impl Cluster {
                 Err(self.other(message))
             }
             Err(_) => {
-                self.silent();
                 let limit = timeout.as_secs();
-                Err(self.other(format!("not sent: no free slot or no credentials within {limit} s")))
+                let why = format!("not sent: no free slot or no credentials within {limit} s");
+                self.silent(&why);
+                Err(self.other(why))
             }
         }
     }
@@ -183,7 +185,7 @@ impl Cluster {
 
     /// Tells the circuit breaker that the cluster has not responded.
     pub(super) fn lost(&self, why: String) -> ClusterError {
-        self.silent();
+        self.silent(&why);
         self.unreachable(why)
     }
 
@@ -214,7 +216,8 @@ impl Cluster {
         made.map_err(|error| error.to_string()).flatten().map_err(|error| self.other(error))
     }
 
-    fn silent(&self) {
+    fn silent(&self, why: &str) {
+        *self.0.last_failure.lock().unwrap_or_else(PoisonError::into_inner) = why.to_string();
         let chance = f64::from(uuid::Uuid::new_v4().as_bytes()[0]) / 255.0;
         if self.breaker(|breaker| breaker.silent(Instant::now(), chance)) {
             let cluster = self.name();

@@ -38,9 +38,10 @@ pub enum ClusterError {
     /// The response is missing, or it is a server error. A write may have happened.
     #[error("cluster {cluster}: {why}")]
     Unreachable { cluster: String, why: String },
-    /// The circuit breaker is open, so the call was not sent.
-    #[error("cluster {cluster} has not answered lately; next try in {retry_in_s} s")]
-    Open { cluster: String, retry_in_s: u64 },
+    /// The circuit breaker is open, so the call was not sent. `why` repeats the last failure, so
+    /// that Petrel does not edit cards on every retry.
+    #[error("cluster {cluster}: {why}")]
+    Open { cluster: String, why: String },
     /// Any other error: no connection, the server is busy, or a read failed.
     #[error("cluster {cluster}: {message}")]
     Other { cluster: String, message: String },

@@ -73,6 +73,8 @@ pub(super) struct Inner {
     /// The Kubernetes client, created on first use.
     pub(super) client: Arc<tokio::sync::Mutex<Option<kube::Client>>>,
     pub(super) breaker: Mutex<Breaker>,
+    /// The error of the last call that got no response.
+    pub(super) last_failure: Mutex<String>,
     pub(super) turns: tokio::sync::Semaphore,
     pub(super) discovered: RwLock<HashMap<(String, String), Served>>,
     /// Duration of the last call with a response. `u64::MAX` before the first one.
@@ -91,6 +93,7 @@ impl Cluster {
             config,
             client: Arc::default(),
             breaker: Mutex::new(Breaker::new()),
+            last_failure: Mutex::default(),
             turns: tokio::sync::Semaphore::new(CALLS_AT_ONCE),
             discovered: RwLock::default(),
             latency_ms: AtomicU64::new(u64::MAX),

@@ -2,10 +2,13 @@
 //! refuse the new pods of a workload.
 
 use http::HeaderMap;
+use ledger::{Plan, PodChange, UndoWhen};
 use std::cell::RefCell;
 
 const MAX_WARNINGS: usize = 5;
 const MAX_CHARS: usize = 400;
+/// Begins the note about Pod Security. The warning does not say whether its level is enforced.
+const REFUSES_PODS: &str = "if Pod Security is enforced, the cluster will refuse new pods, because they";
 
 tokio::task_local! {
     static WARNINGS: RefCell<Vec<String>>;
@@ -16,6 +19,17 @@ pub async fn with_warnings<T>(work: impl Future<Output = T>) -> (T, Vec<String>)
     WARNINGS.scope(RefCell::default(), async { (work.await, WARNINGS.with(RefCell::take)) }).await
 }
 
+/// Adds the notes from [`with_warnings`] to a plan. The API server warns about Pod Security for
+/// every change of a workload, so this leaves out that note if the plan creates no pods.
+pub fn add_warnings(plan: &mut Plan, mut warnings: Vec<String>) {
+    let scales_down = plan.action == "scale" && plan.blast.change == PodChange::Removed;
+    // A temporary change can create pods when it ends.
+    if (scales_down || plan.action == "pause") && plan.flow.undo != UndoWhen::Always {
+        warnings.retain(|note| !note.starts_with(REFUSES_PODS));
+    }
+    plan.blast.notes.extend(warnings);
+}
+
 /// Remembers the warnings in the answer to a dry run. A header looks like `299 - "text"`.
 pub(super) fn remember(headers: &HeaderMap) {
     for header in headers.get_all(http::header::WARNING) {
@@ -24,9 +38,11 @@ pub(super) fn remember(headers: &HeaderMap) {
             continue;
         };
         let text = crate::secret::hide(&text);
+        let is_pod_security = text.starts_with("would violate PodSecurity");
+        let start = if is_pod_security { REFUSES_PODS } else { "the cluster warns:" };
         let note = match text.char_indices().nth(MAX_CHARS) {
-            Some((end, _)) => format!("the cluster warns: {}…", &text[..end]),
-            None => format!("the cluster warns: {text}"),
+            Some((end, _)) => format!("{start} {}…", &text[..end]),
+            None => format!("{start} {text}"),
         };
         // Ignore warnings outside `with_warnings`.
         let _ = WARNINGS.try_with(|all| {
@@ -47,6 +63,24 @@ mod tests {
         let header = r#"299 - "would violate PodSecurity \"restricted:latest\"""#;
         let headers = HeaderMap::from_iter([(http::header::WARNING, header.parse().unwrap())]);
         let ((), notes) = with_warnings(async { [&headers; 2].into_iter().for_each(remember) }).await;
-        assert_eq!(notes, [r#"the cluster warns: would violate PodSecurity "restricted:latest""#]);
+        assert_eq!(notes, [format!(r#"{REFUSES_PODS} would violate PodSecurity "restricted:latest""#)]);
+    }
+
+    #[test]
+    fn only_plans_that_can_create_pods_warn_about_pod_security() {
+        let count = |action: &str, change: PodChange, is_temporary: bool| {
+            let mut plan = Plan { action: action.into(), ..ledger::testing::plan("web") };
+            plan.blast = ledger::Blast { change, ..ledger::Blast::default() };
+            if is_temporary {
+                plan.flow.undo = UndoWhen::Always;
+            }
+            add_warnings(&mut plan, vec![REFUSES_PODS.into(), "the cluster warns: deprecated".into()]);
+            plan.blast.notes.len()
+        };
+        assert_eq!(count("pause", PodChange::Replaced, false), 1);
+        assert_eq!(count("scale", PodChange::Removed, false), 1);
+        assert_eq!(count("scale", PodChange::Removed, true), 2);
+        assert_eq!(count("scale", PodChange::Added, false), 2);
+        assert_eq!(count("restart", PodChange::Replaced, false), 2);
     }
 }

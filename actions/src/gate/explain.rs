@@ -2,6 +2,7 @@
 
 use super::{Gate, PlannedRequest, Unplanned, stranger};
 use crate::policy::{Explained, Facts, RequestFacts};
+use crate::secret::hide;
 use crate::{cluster, identity};
 use jiff::Timestamp;
 use ledger::{Actor, Ask, LedgerError, MaskedPlan, RequestId};
@@ -39,7 +40,7 @@ impl Gate {
                 let explained = policy.decide(Facts { asked, plan: &shown.plan });
                 Explanation::Decided(Box::new(shown.plan), explained)
             }
-            Err(Unplanned::NoPlan(why) | Unplanned::Nothing(why)) => Explanation::NoPlan(why),
+            Err(Unplanned::NoPlan(why) | Unplanned::Nothing(why)) => Explanation::NoPlan(hide(&why)),
             Err(Unplanned::Declined(refusal)) => Explanation::NoPlan(refusal.to_string()),
             Err(Unplanned::Refused(explained)) => Explanation::Refused(explained),
             Err(Unplanned::Ledger(error)) => return Err(error),

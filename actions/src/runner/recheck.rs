@@ -179,7 +179,7 @@ impl Attempt<'_> {
                 "another rollback or release has already changed {kind} {name}"
             )));
         }
-        anew.blast.notes.extend(warnings);
+        crate::cluster::add_warnings(&mut anew, warnings);
         gitops::warn(context.cluster, &mut anew).await;
         Ok(Recheck::Differs(Box::new(anew)))
     }

@@ -178,6 +178,14 @@ async fn delete_pod_names_its_workload_and_its_budget() {
             (environment.object("Pod", "db-0")["spec"]["nodeName"].as_str().unwrap(), "<node>")
         ]
     );
+    environment.set("StatefulSet", "db", "/spec/replicas", json!(1));
+    environment.practice.settled().await;
+    let notes = environment.plan("delete-pod pod/db-0").await.unwrap().blast.notes;
+    assert!(notes.iter().any(|note| note == "Pod db-0 is the only pod of StatefulSet db"), "{notes:?}");
+    // A real cluster answers this dry run with a warning if Pod Security would refuse the new pod.
+    let calls = environment.practice.audit();
+    let patch = calls.iter().find(|call| call.verb == "patch" && call.resource == "statefulsets.apps");
+    assert!(patch.is_some_and(|call| call.dry_run && call.name == "db" && call.code == 200), "{patch:?}");
 }
 
 #[tokio::test]

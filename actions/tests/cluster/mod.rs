@@ -128,10 +128,15 @@ async fn a_call_ends_at_its_timeout() {
 async fn calls_to_a_dead_cluster_fail_at_once_until_a_probe_succeeds() {
     let environment = Environment::shop().await;
     environment.practice.faults().refuse(true);
+    let mut texts = Vec::new();
     for _ in 0..3 {
-        assert!(matches!(environment.cluster.get(&checkout()).await, Err(ClusterError::Unreachable { .. })));
+        let error = environment.cluster.get(&checkout()).await.unwrap_err();
+        assert!(matches!(error, ClusterError::Unreachable { .. }), "{error}");
+        texts.push(error.to_string());
     }
-    assert!(matches!(environment.cluster.get(&checkout()).await, Err(ClusterError::Open { .. })));
+    let error = environment.cluster.get(&checkout()).await.unwrap_err();
+    assert!(matches!(error, ClusterError::Open { .. }), "{error}");
+    assert_eq!(error.to_string(), texts[2], "a new text would edit the cards that show it");
     environment.practice.faults().refuse(false);
     eventually("an answer", async || environment.cluster.get(&checkout()).await).await;
 }

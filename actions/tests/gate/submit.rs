@@ -245,6 +245,11 @@ async fn a_request_without_a_plan_returns_the_reason_and_is_logged() {
     assert!(matches!(&same, Submitted::Nothing(why) if why.contains("nothing to do")), "{same:?}");
     let kinds: Vec<String> = env.entries().await.into_iter().map(|(kind, _)| kind).collect();
     assert_eq!(kinds, ["ask.rejected"; 4]);
+
+    let quoted = json!({ "title": "Deploy", "started_by": "postgres://app:hunter2@db/shop" });
+    let answer = nothing(ask("console:joe", "external", "shop", quoted)).await;
+    assert!(matches!(&answer, Submitted::NoPlan(why) if why.contains("app:(hidden)@db")), "{answer:?}");
+    assert!(!format!("{:?}", env.entries().await).contains("hunter2"));
 }
 
 #[tokio::test]

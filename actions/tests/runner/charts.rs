@@ -316,7 +316,11 @@ async fn one_person_cannot_block_the_charts_of_others() {
         matches!(&first, Some(Submitted::NoPlan(why)) if why.contains("only one at a time")),
         "{first:?}"
     );
-    let other = install(&helm.env, "bob", &level, "").await;
+    // Keep polling ann's requests, because they may hold connections to the database.
+    let other = tokio::select! {
+        other = install(&helm.env, "bob", &level, "") => other,
+        _ = all.count() => panic!("ann's endless chart ended first"),
+    };
     assert!(matches!(other, Submitted::Request { .. }), "{other:?}");
 }
 

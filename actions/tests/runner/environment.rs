@@ -7,7 +7,7 @@ use actions::gate::Gate;
 use actions::policy::{Policy, PolicyHandle};
 use actions::runner::{Runner, RunnerConfig};
 use jiff::Timestamp;
-use ledger::private::{PrivatePostgres, test_dir, test_keys};
+use ledger::private::{test_database, test_keys};
 pub use ledger::testing::eventually;
 use ledger::{
     Actor, Ask, Connect, Decided, Decision, Keys, Ledger, Person, Plan, Related, Request, RequestId,
@@ -130,8 +130,7 @@ impl Environment {
 
     pub async fn with(name: &str, practice: PracticeConfig) -> Environment {
         install_tls();
-        let postgres = PrivatePostgres::join(&test_dir()).await.expect("a database server");
-        let (url, owner_url) = postgres.database(name).await.expect("a database");
+        let (url, owner_url) = test_database(name).await.expect("a database");
         let practice = Practice::start(practice).await.expect("a practice cluster");
         practice.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}));
         let folder = tempfile::tempdir().expect("a folder");

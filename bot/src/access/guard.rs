@@ -4,7 +4,7 @@
 use actions::catalogue;
 use actions::policy::{Access, CLUSTERS, Scope};
 use heal::incident::Group;
-use ledger::{Decision, ObjectRef, Person, Request, Target};
+use ledger::{Asks, Decision, ObjectRef, Person, Request, RequestView, Target};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -80,6 +80,15 @@ impl Guard {
         let mut needs = vec![target.clone()];
         needs.extend(others.into_iter().map(|scope| Access { scope, ..target.clone() }));
         Guard { needs, asker, approvers, votes, ..Guard::default() }
+    }
+
+    /// Like [`Guard::request`], but also admits the groups that the run asks for approval now.
+    pub fn view(view: &RequestView) -> Guard {
+        let mut guard = Guard::request(&view.request);
+        if let Some(Asks::Approval { quorum, .. }) = view.asks().map(|asked| &asked.asks) {
+            guard.approvers.extend(quorum.groups.iter().cloned());
+        }
+        guard
     }
 
     /// Guards the stored configuration of an object: its versions, drift, owner and timeline.

@@ -185,7 +185,7 @@ impl App {
         now: Timestamp,
     ) -> Result<Option<RequestView>, LedgerError> {
         let view = self.ledger.view(id).await?;
-        Ok(view.filter(|view| self.may_read(who, &Guard::request(&view.request), now)))
+        Ok(view.filter(|view| self.may_read(who, &Guard::view(view), now)))
     }
 
     /// Returns the requests that `who` may read, newest first.
@@ -238,6 +238,15 @@ impl App {
         let filter =
             RequestFilter { states: vec![RequestState::Awaiting], limit: BATCH, ..RequestFilter::default() };
         Ok(self.requests_for(who, filter, now).await?.rows.iter().map(|request| request.id).collect())
+    }
+
+    /// Returns the newest requests whose run waits for an answer and that `who` may read.
+    pub async fn asking_for(&self, who: &Who, now: Timestamp) -> Result<Vec<Request>, LedgerError> {
+        let asking = self.ledger.undecided().await?.into_iter().filter(|view| view.asks().is_some());
+        Ok(asking
+            .filter(|view| self.may_read(who, &Guard::view(view), now))
+            .map(|view| view.request)
+            .collect())
     }
 
     /// Returns the audit log entries that `who` may read, newest first: entries about requests that

@@ -51,20 +51,25 @@ impl PetrelClient {
     /// Reads a request. Retries without a time limit while Petrel is unreachable or busy.
     /// Fails if Petrel refuses the call, for example because the token has expired.
     pub async fn request(&self, id: &str) -> Result<Value> {
-        let mut has_warned = false;
+        accepted(self.get_with_retries(&format!("/requests/{id}")).await)
+            .with_context(|| format!("cannot read request {id}, which may still run"))
+    }
+
+    /// Like `get`, but retries without a time limit while Petrel is unreachable or busy.
+    pub async fn get_with_retries(&self, path: &str) -> (StatusCode, Value) {
+        let mut failures = 0_u32;
         loop {
-            match self.get(&format!("/requests/{id}")).await {
-                Ok(answer) if !is_temporary(answer.0) => {
-                    return accepted(answer)
-                        .with_context(|| format!("cannot read request {id}, which may still run"));
-                }
-                _ if has_warned => {}
-                _ => {
-                    eprintln!("Petrel does not answer; still waiting");
-                    has_warned = true;
-                }
+            match self.get(path).await {
+                Ok(answer) if !is_temporary(answer.0) => return answer,
+                _ => failures += 1,
             }
-            tokio::time::sleep(Duration::from_secs(1)).await;
+            if failures == 2 {
+                eprintln!("Petrel does not answer; still waiting");
+            }
+            // The first retry comes at once, because another replica may answer it.
+            if failures > 1 {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
         }
     }
 
@@ -117,19 +122,26 @@ impl PetrelClient {
 }
 
 #[cfg(test)]
+impl PetrelClient {
+    /// Returns a client of a server with these routes.
+    pub async fn of(router: axum::Router) -> PetrelClient {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let base = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(async move { axum::serve(listener, router).await });
+        let http = reqwest::Client::builder().no_proxy().build().unwrap();
+        PetrelClient { http, base, token: "token".into() }
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use super::*;
 
     #[tokio::test]
     async fn waiting_for_a_request_ends_when_the_token_has_expired() {
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let base = format!("http://{}", listener.local_addr().unwrap());
         let refuse = || async { (StatusCode::UNAUTHORIZED, r#"{"title": "No valid API token"}"#) };
-        let router: axum::Router = axum::Router::new().fallback(refuse);
-        tokio::spawn(async move { axum::serve(listener, router).await });
-        let http = reqwest::Client::builder().no_proxy().build().unwrap();
-        let api = PetrelClient { http, base, token: "expired".into() };
+        let api = PetrelClient::of(axum::Router::new().fallback(refuse)).await;
         let why = format!("{:#}", api.request("1").await.unwrap_err());
         assert!(why.contains("which may still run: No valid API token"), "{why}");
     }

@@ -223,13 +223,12 @@ async fn sign(configured: &Configured) -> Result<ExitCode> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::private::{PrivatePostgres, TEST_KEY, test_dir};
+    use ledger::private::{TEST_KEY, test_database};
     use ledger::{EntryFilter, Related, testing};
 
     #[tokio::test]
     async fn after_new_keys_the_audit_log_and_its_old_checkpoints_are_still_valid() {
-        let server = PrivatePostgres::join(&test_dir()).await.unwrap();
-        let (url, _) = server.database("rotation").await.unwrap();
+        let (url, _) = test_database("rotation").await.unwrap();
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, text: String| fs::write(folder.path().join(name), text).unwrap();
         write(

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
+use tokio::time::timeout;
 
 #[derive(Subcommand)]
 pub enum DrillCommand {
@@ -54,6 +55,8 @@ struct SuiteDrill {
 }
 
 const POLL: Duration = Duration::from_secs(1);
+/// How long Petrel may be unreachable during a drill, for example because it restarts.
+const LONGEST_OUTAGE: Duration = Duration::from_secs(5 * 60);
 /// Extra waiting time for the approval, the verification, and removing the fault.
 const BESIDES: Duration = Duration::from_secs(30 * 60);
 /// How much slower than in the previous drill healing may be: a factor, plus seconds.
@@ -113,10 +116,19 @@ async fn run(api: &PetrelClient, plan: &SuiteFile, entry: &SuiteDrill) -> Result
     let key = ledger::RequestId::new().to_string();
     let body = json!({"words": words, "why": "a suite of drills"});
     let answer = accepted(api.ask(&key, &body).await?)?;
-    let id = answer["request"]["id"].as_str().context("the answer has no request id")?.to_string();
-    let begun = Instant::now();
+    let id = answer["request"]["id"].as_str().context("the answer has no request id")?;
+    wait_for_report(api, id).await
+}
+
+async fn wait_for_report(api: &PetrelClient, id: &str) -> Result<DrillReport> {
+    let (begun, path) = (Instant::now(), format!("/drills/{id}"));
+    let outage = || {
+        let minutes = LONGEST_OUTAGE.as_secs() / 60;
+        format!("Petrel has not answered for {minutes} minutes; request {id} may still run")
+    };
     loop {
-        let (status, report) = api.get(&format!("/drills/{id}")).await?;
+        let (status, report) =
+            timeout(LONGEST_OUTAGE, api.get_with_retries(&path)).await.ok().with_context(outage)?;
         if status.is_success() {
             let report: DrillReport = serde_json::from_value(report).context("cannot read the report")?;
             if report.outcome != DrillOutcome::UnderWay {
@@ -124,7 +136,7 @@ async fn run(api: &PetrelClient, plan: &SuiteFile, entry: &SuiteDrill) -> Result
             }
         } else {
             // The fault may not be in place yet, or the request was refused or denied.
-            let (_, request) = api.get(&format!("/requests/{id}")).await?;
+            let request = timeout(LONGEST_OUTAGE, api.request(id)).await.ok().with_context(outage)??;
             if request["done"] == true {
                 let (state, note) = (request["state"].as_str(), request["note"].as_str());
                 bail!("the drill did not start: {} {}", state.unwrap_or_default(), note.unwrap_or_default());
@@ -184,6 +196,22 @@ mod tests {
             healing: None,
             healed_before,
         }
+    }
+
+    #[tokio::test]
+    async fn a_failed_poll_does_not_fail_the_drill() {
+        use reqwest::StatusCode;
+        use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+        static IS_BACK: AtomicBool = AtomicBool::new(false);
+        let answer = || async {
+            if IS_BACK.swap(true, Relaxed) {
+                (StatusCode::OK, json!(report(DrillOutcome::Healed, Some(20.0), None)).to_string())
+            } else {
+                (StatusCode::BAD_GATEWAY, "no healthy upstream".to_string())
+            }
+        };
+        let api = PetrelClient::of(axum::Router::new().fallback(answer)).await;
+        assert_eq!(wait_for_report(&api, "1").await.unwrap().outcome, DrillOutcome::Healed);
     }
 
     #[test]

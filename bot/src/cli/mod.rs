@@ -32,6 +32,7 @@ use crate::telemetry::Traces;
 use crate::{database, serve};
 use ::heal::rules::RulesHandle;
 use anyhow::Result;
+use clap::error::{ContextKind, ContextValue};
 use clap::{Parser, Subcommand};
 use configured::Configured;
 use output::{explain, print};
@@ -118,7 +119,7 @@ pub fn main() -> ExitCode {
     // Set this before the first connection. The binary contains two TLS providers, so rustls cannot
     // choose one itself.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let petrel = Petrel::parse();
+    let petrel = Petrel::try_parse().unwrap_or_else(|error| with_tip(error).exit());
     let outcome = match petrel.command {
         // Start the log agent before the rest of the program is initialized, to save memory.
         Command::Patrol(patrol) => {
@@ -136,6 +137,18 @@ pub fn main() -> ExitCode {
     }
 }
 
+/// Adds a tip to the error about an unknown subcommand, such as `petrel status`.
+fn with_tip(mut error: clap::Error) -> clap::Error {
+    if error.kind() == clap::error::ErrorKind::InvalidSubcommand {
+        let tips = [
+            "`petrel check` checks the installation",
+            "`petrel ask` sends chat commands, such as `petrel ask incidents` or `petrel ask help`",
+        ];
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips.map(Into::into).to_vec()));
+    }
+    error
+}
+
 fn start(command: Command) -> Result<ExitCode> {
     // Two threads are enough, because Petrel mostly waits for Postgres and the clusters.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
@@ -145,14 +158,18 @@ fn start(command: Command) -> Result<ExitCode> {
     outcome
 }
 
-/// Starts logging to stderr. `filter` applies if `RUST_LOG` is not set.
-fn log(filter: &str, traces: Option<&Traces>) {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(filter));
+/// Turns off entries of libraries that would flood the log in an outage.
+fn without_noise(filter: EnvFilter) -> EnvFilter {
     // Turn off kube's errors for failed calls and watches. Petrel logs these errors itself, with
     // the cluster's name.
     let quiet = ["kube_client::client::builder=off", "kube_runtime::watcher=off"];
-    let filter =
-        quiet.into_iter().filter_map(|text| text.parse().ok()).fold(filter, EnvFilter::add_directive);
+    let quiet = quiet.into_iter().chain(ledger::QUIET_POOL);
+    quiet.filter_map(|text| text.parse().ok()).fold(filter, EnvFilter::add_directive)
+}
+
+/// Starts logging to stderr. `filter` applies if `RUST_LOG` is not set.
+fn log(filter: &str, traces: Option<&Traces>) {
+    let filter = without_noise(EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(filter)));
     let colours = std::io::stderr().is_terminal();
     let log = tracing_subscriber::fmt::layer().with_ansi(colours).with_writer(std::io::stderr);
     tracing_subscriber::registry().with(log.with_filter(filter)).with(traces.map(Traces::layer)).init();
@@ -216,5 +233,27 @@ async fn run(command: Command) -> Result<ExitCode> {
             print(&actions::rights::reference())?;
             Ok(ExitCode::SUCCESS)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tracing::{Level, enabled};
+
+    #[test]
+    fn an_unknown_subcommand_gets_a_tip() {
+        let error = Petrel::try_parse_from(["petrel", "status"]).err().unwrap();
+        assert!(with_tip(error).to_string().contains("`petrel ask incidents`"));
+    }
+
+    #[test]
+    fn the_log_has_slow_statements_but_no_warnings_of_the_pool() {
+        let log = tracing_subscriber::registry().with(without_noise(EnvFilter::new("info")));
+        tracing::subscriber::with_default(log, || {
+            assert!(!enabled!(target: "sqlx_core::pool::connection", Level::WARN));
+            assert!(!enabled!(target: "sqlx::pool::acquire", Level::WARN));
+            assert!(enabled!(target: "sqlx::query", Level::WARN));
+        });
     }
 }

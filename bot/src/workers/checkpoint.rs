@@ -174,7 +174,7 @@ async fn write_regularly(ledger: &Ledger, audit: &Audit, failures: &Counter, sto
 mod tests {
     use super::*;
     use ledger::Connect;
-    use ledger::private::{PrivatePostgres, test_dir};
+    use ledger::private::test_database;
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
@@ -191,8 +191,7 @@ mod tests {
 
     #[tokio::test]
     async fn another_replica_writes_the_next_checkpoint_within_seconds_after_the_writer_died() {
-        let server = PrivatePostgres::join(&test_dir()).await.unwrap();
-        let (url, _) = server.database("checkpoints").await.unwrap();
+        let (url, _) = test_database("checkpoints").await.unwrap();
         let keys = ledger::private::test_keys();
         let connect = || async {
             Ledger::connect(&Connect { url: url.clone(), connections: 2, keys: keys.clone() }).await.unwrap()
@@ -224,8 +223,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_folder_that_cannot_be_written_fails_the_test_and_is_counted() {
-        let server = PrivatePostgres::join(&test_dir()).await.unwrap();
-        let (url, _) = server.database("checkpoint_failures").await.unwrap();
+        let (url, _) = test_database("checkpoint_failures").await.unwrap();
         let keys = ledger::private::test_keys();
         let ledger = Ledger::connect(&Connect { url, connections: 2, keys }).await.unwrap();
         ledger.record("test", "test:x", None, &json!({}), Timestamp::now()).await.unwrap();

@@ -224,10 +224,11 @@ async fn refused(app: &App, inbound: &Inbound, refusal: &Refusal) -> Result<Card
     let mut card = draw::refused_click(refusal, *request, digest);
     if *refusal == Refusal::Passkey {
         let page = app.config.address(&format!("/requests/{request}/passkey"));
-        card.text = Some(format!("Approve this in the console: {page}"));
+        card.text = Some(format!("Confirm this in the console: {page}"));
     }
     if matches!(refusal, Refusal::NotEntitled { .. } | Refusal::OwnRequest)
-        && let Some(view) = app.ledger.view(*request).await?
+        && let Some(who) = app.gate.who(&inbound.actor).await?
+        && let Some(view) = app.view_for(&who, *request, inbound.at).await?
         && let Some(quorum) = wanted_votes(&view, inbound.at)
     {
         let policy = app.policy.current();

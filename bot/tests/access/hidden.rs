@@ -3,18 +3,26 @@
 use super::{CONFIG, MARKER, POLICY, call, sign_in};
 use crate::{
     browser::Browser,
-    environment::{self, Environment, actor, ops},
+    environment::{self, Environment, actor, ops, token},
 };
 use actions::{
     catalogue::catalogue,
     policy::{PolicyHandle, Scope},
     query::queries,
 };
+use axum::{body::Body, http::Request as HttpRequest};
 use bot::{
-    cards::{Card, Tone, draw},
+    cards::{ButtonToken, Card, Tone, draw},
     commands::{grammar::OwnCommand, reply::Reply},
     config::AgentLimits,
-    interfaces::{mcp::agent::Agent, platform::ConsoleRooms},
+    interfaces::{
+        mcp::agent::Agent,
+        platform::ConsoleRooms,
+        slack::{
+            interaction::{FORM, INPUT},
+            signature::{SIGNATURE, TIMESTAMP, sign},
+        },
+    },
     serve,
     workers::outbox,
 };
@@ -218,5 +226,36 @@ async fn the_policy_page_hides_identities_that_name_a_hidden_cluster() {
         let page = sign_in(&env, person).await.get("/policy").await.text;
         assert!(page.contains("console:bob"), "{page}");
         assert_eq!(page.contains("kubernetes:prod-eu"), is_shown, "{person}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_form_in_slack_checks_the_name_of_a_cluster_only_for_readers_of_the_request() {
+    let config = "[slack]\nbot_token_env = \"SLACK_BOT\"\nsigning_secret_env = \"SLACK\"\n\
+        [[cluster]]\nname = \"prod-eu\"\nserver = \"http://127.0.0.1:9\"\nlabels = { production = \"true\" }\n";
+    let policy = POLICY.replace("\"api:eve\"", "\"slack:T1:UEVE\"");
+    let app = environment::app(environment::ledger("access_form").await, config, &policy);
+    let request = testing::request("checkout", testing::needs(1));
+    app.ledger.submit(&request, &testing::plan("checkout"), &[], &Related::Nothing).await.unwrap();
+    let (request, digest) = (request.id, request.digest);
+    let button =
+        ButtonToken { button: "approve".into(), request, digest, wants_reason: false, wants_typed: true };
+    let memo = json!({ "clicked": button.encode(), "place": "slack:T1:C1" }).to_string();
+    let slack = Browser::new(serve::router(app));
+    for (user, is_told) in [("UANN", true), ("UEVE", false), ("USTRANGER", false)] {
+        let values = json!({ INPUT.0: { INPUT.1: { "value": "a-guess" } } });
+        let view =
+            json!({"id": user, "callback_id": FORM, "private_metadata": memo, "state": {"values": values}});
+        let form =
+            json!({"type": "view_submission", "team": {"id": "T1"}, "user": {"id": user}, "view": view});
+        let encoded: Vec<String> = form.to_string().bytes().map(|byte| format!("%{byte:02X}")).collect();
+        let (body, now) = (format!("payload={}", encoded.concat()), Timestamp::now().as_second().to_string());
+        let post = HttpRequest::post("/slack/interactions")
+            .header("content-type", "application/x-www-form-urlencoded")
+            .header(SIGNATURE, sign(token("SLACK").as_bytes(), &now, body.as_bytes()))
+            .header(TIMESTAMP, now);
+        let page = Browser::page(slack.send(post, Body::from(body)).await).await;
+        assert!(page.status.is_success(), "{user}: {}", page.text);
+        assert_eq!(page.text.contains("not the cluster's name"), is_told, "{user}: {}", page.text);
     }
 }

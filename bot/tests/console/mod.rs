@@ -126,7 +126,7 @@ async fn the_audit_log_names_the_change_and_its_target() {
     let console = Console::new("console_audit_rows").await;
     console.request("stale cache").await;
     let page = console.sign_in("ann").await.get("/audit").await.text;
-    assert!(page.contains("<p>Scale Deployment checkout from 3 to 6 replicas</p>"), "{page}");
+    assert!(page.contains("ann submitted “Scale Deployment checkout from 3 to 6 replicas”."), "{page}");
     assert!(page.contains("prod-eu: shop/Deployment checkout</p>"), "{page}");
 }
 

@@ -141,16 +141,18 @@ groups:
           summary: Alert storm
           description: A cluster has so many alerts that Petrel proposes changes but makes none without an approval. `incidents` lists them.
 
+      # A replica has no value for this gauge and the next one until it has asked the clusters.
+      # `last_over_time` covers that gap, so that a restart of Petrel does not reset the alerts.
       - alert: PetrelClusterUnreachable
-        expr: max(petrel_unreachable_clusters) > 0
+        expr: max(last_over_time(petrel_unreachable_clusters[3m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Petrel cannot reach a cluster
-          description: "{{ $value }} clusters do not answer. Until they do, Petrel cannot change or heal them. `petrel check` names the cluster and the reason."
+          description: "{{ $value }} clusters do not answer. Until they do, Petrel cannot change or heal them. To see their names and the reasons, type `clusters` in a chat or the console, or run `petrel check`."
 
       - alert: PetrelCannotWatchCluster
-        expr: max(petrel_unwatchable_clusters) > 0
+        expr: max(last_over_time(petrel_unwatchable_clusters[3m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -115,7 +115,7 @@ impl fmt::Display for Refusal {
                 write!(f, "To approve, type the name of the cluster: {cluster}")
             }
             Refusal::Passkey => {
-                write!(f, "This needs your passkey: approve it on the request's page in the console.")
+                write!(f, "This needs your passkey: confirm it on the request's page in the console.")
             }
             Refusal::PlanChanged => {
                 write!(f, "The plan has changed since this card was posted. Check the new plan.")

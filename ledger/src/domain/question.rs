@@ -1,7 +1,7 @@
 //! Questions that a started run asks people, and their answers.
 
 use super::digest::hash;
-use crate::{Actor, Digest, Person, Plan, Quorum, RequestId, Step, StepRecord};
+use crate::{Actor, Decision, Digest, Person, Plan, Quorum, RequestId, Step, StepRecord};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -91,6 +91,17 @@ impl RunQuestion {
                 choices
             }
         }
+    }
+
+    /// Returns the answer that needs a passkey, if the approval of the request needed one. The
+    /// other answers need none, because they stop the run, undo it, or follow the approved plan.
+    pub fn needs_passkey(&self, decision: &Decision) -> Option<RunChoice> {
+        let choice = match self.asks {
+            Asks::Approval { .. } => RunChoice::Approve,
+            Asks::Failure { .. } => RunChoice::Skip,
+            Asks::Denied { .. } | Asks::Overwrite { .. } | Asks::Paused { .. } => return None,
+        };
+        matches!(decision, Decision::Needs { quorum, .. } if quorum.passkey).then_some(choice)
     }
 
     /// Returns the answer that decides, or `None` while more approvals are needed. `given` are the

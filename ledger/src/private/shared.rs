@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// Options that make the tests' server fast. It may lose data if the machine crashes.
 const FAST: &str = "-c fsync=off -c synchronous_commit=off -c full_page_writes=off \
@@ -83,30 +83,34 @@ pub async fn tables_with(url: &str, text: &str) -> Vec<String> {
     found
 }
 
-impl PrivatePostgres {
-    /// Connects to the shared server, and starts it if necessary. Nothing stops the server. Create
-    /// databases with [`PrivatePostgres::database`].
-    pub async fn join(dir: &Path) -> Result<PrivatePostgres, PrivateError> {
-        let lock = open_lock(dir)?;
-        let lock = tokio::task::spawn_blocking(move || lock.lock().map(|()| lock))
-            .await
-            .map_err(io::Error::other)
-            .flatten()
-            .map_err(file("lock", dir))?;
-        let server = PrivatePostgres::prepare(dir).await?;
-        server.up(FAST).await?;
-        drop(lock);
-        Ok(server)
-    }
+/// Calls [`PrivatePostgres::database`] on the server that all tests share. Starts that server if
+/// necessary. Nothing stops it.
+pub async fn test_database(name: &str) -> Result<(String, String), PrivateError> {
+    let dir = test_dir();
+    let lock = open_lock(&dir)?;
+    let lock = tokio::task::spawn_blocking(move || lock.lock().map(|()| lock))
+        .await
+        .map_err(io::Error::other)
+        .flatten()
+        .map_err(file("lock", &dir))?;
+    let server = PrivatePostgres::prepare(&dir).await?;
+    let admin = server.up(FAST).await?;
+    drop(lock);
+    server.provide(admin, name).await
+}
 
+impl PrivatePostgres {
     /// Provides an empty, migrated database for the lifetime of this process. Returns the URL for
     /// the serving role, and the URL for the owner.
     pub async fn database(&self, name: &str) -> Result<(String, String), PrivateError> {
+        self.provide(self.admin("postgres").await?, name).await
+    }
+
+    async fn provide(&self, mut admin: PgConnection, name: &str) -> Result<(String, String), PrivateError> {
         let name: String =
             name.chars().filter(|c| c.is_ascii_alphanumeric()).take(30).collect::<String>().to_lowercase();
         let unique = uuid::Uuid::new_v4().simple().to_string();
         let name = format!("test_{}_{name}_{}", std::process::id(), &unique[..8]);
-        let mut admin = self.admin("postgres").await?;
         let (template, fingerprint) = self.template(&mut admin).await?;
         if !self.reuse(&mut admin, &name, &fingerprint).await? {
             let create = format!("create database {name} template {template} owner {OWNER}");

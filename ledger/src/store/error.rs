@@ -1,5 +1,9 @@
 pub type Result<T, E = LedgerError> = std::result::Result<T, E>;
 
+/// Log filter directives that turn off the warnings of the connection pool. In an outage it warns
+/// about each broken connection and each slow wait. Callers log the failures with more context.
+pub const QUIET_POOL: [&str; 2] = ["sqlx_core::pool=error", "sqlx::pool=error"];
+
 /// Returns a function for `map_err` that converts driver errors. `what` names the operation.
 pub(crate) fn sql(what: &'static str) -> impl Fn(sqlx::Error) -> LedgerError + Copy {
     move |source| LedgerError::Sql { what, source }

@@ -89,14 +89,13 @@ async fn connect(server: &(String, u16)) -> io::Result<TcpStream> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::private::{PrivatePostgres, test_dir, test_keys};
+    use crate::private::{test_database, test_keys};
     use crate::{Connect, Ledger};
     use tokio::net::TcpListener;
 
     #[tokio::test]
     async fn the_server_soon_ends_a_session_with_unacknowledged_data() {
-        let server = PrivatePostgres::join(&test_dir()).await.unwrap();
-        let (url, _) = server.database("user_timeout").await.unwrap();
+        let (url, _) = test_database("user_timeout").await.unwrap();
         let ledger = Ledger::connect(&Connect { url, connections: 2, keys: test_keys() }).await.unwrap();
         // On a Unix socket, `show` always returns 0.
         let query = "select reset_val from pg_settings where name = 'tcp_user_timeout'";

@@ -2,7 +2,7 @@
 
 use super::rows::each;
 use crate::store::time::{timestamp, utc};
-use crate::{Actor, Digest, Ledger, Person, RequestId, Result, Vote, sql};
+use crate::{Actor, Digest, Ledger, Person, RequestId, Result, sql};
 use chrono::{DateTime, Utc};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -117,7 +117,7 @@ impl Ledger {
         Ok(done.rows_affected() > 0)
     }
 
-    /// Stores that a person confirmed a plan with a passkey.
+    /// Stores that a person confirmed a plan or the question of a run with a passkey.
     pub async fn confirm_with_passkey(
         &self,
         request: RequestId,
@@ -135,21 +135,22 @@ impl Ledger {
         query.execute(&self.pool).await.map(drop).map_err(sql("store the use of a passkey"))
     }
 
-    /// Whether the voter has confirmed the plan with a passkey.
+    /// Whether a person has confirmed the plan or the question with a passkey.
     pub(super) async fn has_confirmed(
         &self,
         executor: impl PgExecutor<'_>,
         request: RequestId,
-        vote: &Vote,
+        person: &Person,
+        digest: &Digest,
     ) -> Result<bool> {
         let query = sqlx::query_scalar!(
             "select signature from passkey_proof where request = $1 and person = $2 and digest = $3",
             request.0,
-            vote.person.0,
-            &vote.digest.0[..]
+            person.0,
+            &digest.0[..]
         );
         let signature = query.fetch_optional(executor).await.map_err(sql("look for the use of a passkey"))?;
-        let fields = (request, &vote.person, &vote.digest);
+        let fields = (request, person, digest);
         Ok(signature.is_some_and(|signature| self.is_signed("passkey proof", request, &fields, &signature)))
     }
 }

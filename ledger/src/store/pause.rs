@@ -320,6 +320,11 @@ impl Ledger {
         if all.iter().any(|earlier| earlier.person == given.person || earlier.actor == given.actor) {
             return refused(Refusal::VotedAlready);
         }
+        if asked.needs_passkey(&request.decision) == Some(given.choice)
+            && !self.has_confirmed(&mut *tx, id, &given.person, &seen).await?
+        {
+            return refused(Refusal::Passkey);
+        }
         all.push(given.clone());
         let query = sqlx::query!(
             "/* run.answer */ insert into answer (request, question, person, actor, groups, choice, reason, at, signature)

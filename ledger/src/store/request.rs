@@ -108,7 +108,7 @@ impl Ledger {
             Ok(request) => request,
             Err(refusal) => return Ok(Voted::Refused(refusal)),
         };
-        if needs_passkey && !self.has_confirmed(&mut *tx, id, vote).await? {
+        if needs_passkey && !self.has_confirmed(&mut *tx, id, &vote.person, &vote.digest).await? {
             return Ok(Voted::Refused(Refusal::Passkey));
         }
         let (request, wait) = match start {

@@ -186,9 +186,7 @@ async fn the_notes_of_the_chart_lead_to_a_healed_release() {
     let home = folder.path().join("etc");
     mount(&objects, &home);
     let config = home.join("petrel.toml");
-    let postgres =
-        ledger::private::PrivatePostgres::join(&ledger::private::test_dir()).await.expect("a server");
-    let (url, owner_url) = postgres.database("chart").await.expect("a database");
+    let (url, owner_url) = ledger::private::test_database("chart").await.expect("a database");
     let text = fs::read_to_string(&config).expect("the config");
     // Write the database URL into the file, because the test cannot set the variable for it.
     fs::write(&config, text.replace("[database]", &format!("[database]\n  url = \"{url}\"")))

@@ -15,10 +15,14 @@ impl Demo {
     async fn start(folder: &Path) -> Demo {
         let (data, listen) =
             (folder.join("data"), format!("127.0.0.1:{}", practice::free_port().expect("a port")));
-        let arguments = ["--data", data.to_str().expect("a path"), "--listen", &listen];
+        let arguments =
+            ["--data", data.to_str().expect("a path"), "--listen", &listen, "--trouble-after", "5"];
         let process = Process::spawn("demo", &arguments, &[], &folder.join("demo.log")).expect("the demo");
         let demo = Demo { process, base: format!("http://{listen}") };
         demo.says(&format!("Petrel is ready: {}", demo.base)).await;
+        let port = std::fs::read_to_string(data.join("prometheus/port")).expect("the port of Prometheus");
+        let answer = tests::http::client().get(format!("http://127.0.0.1:{port}/-/ready")).send().await;
+        assert!(answer.expect("Prometheus runs before the welcome message").status().is_success());
         demo
     }
 
@@ -66,7 +70,7 @@ async fn the_demo_forecasts_and_heals_a_bad_release_after_one_click_and_starts_a
     demo.says("/sign-in?to=/rooms/ops#token=").await;
     demo.says("Stay in #ops").await;
     let ann = demo.api(folder.path(), "ann");
-    demo.says("Two weeks of metrics are there").await;
+    demo.says("Two weeks of metrics are ready").await;
     let forecast = ann.insist("forecast-1", "forecast deploy/checkout -n shop -c prod-eu").await.to_string();
     assert!(forecast.contains("checkout"), "{forecast}");
     wait::until("three error budgets", || async {

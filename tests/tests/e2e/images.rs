@@ -3,7 +3,7 @@
 //! without a separate network.
 
 use crate::helm::{Helm, documents};
-use ledger::private::{PrivatePostgres, test_dir};
+use ledger::private::test_database;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -194,8 +194,7 @@ async fn the_images_start_without_root_and_on_a_read_only_disk() {
     fs::set_permissions(home.path(), fs::Permissions::from_mode(0o755))
         .expect("readable by the image's user");
     let cluster = Cluster::practice("main", home.path(), 3).await.expect("a cluster");
-    let postgres = PrivatePostgres::join(&test_dir()).await.expect("a server");
-    let (url, _) = postgres.database("images").await.expect("a database");
+    let (url, _) = test_database("images").await.expect("a database");
     let proxy = tests::proxy::Proxy::start(&url).await.expect("a proxy");
     let url = &proxy.url;
     let files = [
@@ -261,7 +260,7 @@ async fn the_demo_starts(docker: &Docker, context: &Path) {
     docker.run(&[&RESTRICTED[..], &arguments].concat());
     ready(docker, "demo", &listen).await;
     let said = wait::within(wait::PATIENCE, || async {
-        Some(docker.run(&["logs", "demo"])).filter(|log| log.contains("Two weeks of metrics are there"))
+        Some(docker.run(&["logs", "demo"])).filter(|log| log.contains("Two weeks of metrics are ready"))
     });
     let said = said.await.unwrap_or_else(|| panic!("no metrics: {}", docker.run(&["logs", "demo"])));
     assert!(

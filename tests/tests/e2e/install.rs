@@ -17,8 +17,7 @@ async fn petrel(folder: &Path, command: &str) -> (bool, String) {
 async fn the_example_configuration_leads_to_an_approved_change() {
     let folder = tempfile::tempdir().expect("a folder");
     let folder = folder.path();
-    let postgres = ledger::private::PrivatePostgres::join(&ledger::private::test_dir()).await;
-    let (url, owner_url) = postgres.expect("a server").database("install").await.expect("a database");
+    let (url, owner_url) = ledger::private::test_database("install").await.expect("a database");
     let cluster = Cluster::start("main", folder, 3).await.expect("a cluster");
     cluster.deployment("checkout", 1).await.expect("a deployment");
 

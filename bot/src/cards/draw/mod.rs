@@ -12,7 +12,7 @@ mod title;
 
 pub use incident::{end as incident_end, incident, incident_details, notice, standing};
 pub use line::{decided, ending, needs_approval, not_paged, recovery, result, told};
-pub use request::{alarm, details, question, request};
+pub use request::{alarm, details, plain_value, question, request};
 pub use state::{approved_by, cancelled_by, is_not_undone, request_tone};
 pub use steps::step;
 pub use text::text;

@@ -13,9 +13,10 @@ use crate::{
     access::guard::Guard,
     cards::card::{Button, Card, Code},
 };
-use actions::words;
+use actions::{objects::yaml, words};
 use jiff::Timestamp;
 use ledger::{Asks, Decision, Request, RequestState, RequestView, RunChoice, RunQuestion, Step, StepRecord};
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// The card of a request, which chats keep up to date.
@@ -27,7 +28,7 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
     let code = match asked.map(|asked| &asked.asks) {
         // The runbook shows this value to people before they approve the rest of its plan.
         Some(Asks::Approval { show, .. }) if !show.is_null() => {
-            Some(Code { language: "json".into(), text: head(&format!("{show:#}")) })
+            Some(Code { language: "text".into(), text: head(&plain_value(show)) })
         }
         _ => match printed(view) {
             output if !output.is_empty() => Some(Code { language: "text".into(), text: head(&output) }),
@@ -35,10 +36,6 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
             _ => Some(Code { language: "diff".into(), text: head(&plan.diff) }),
         },
     };
-    let mut guard = Guard::request(request);
-    if let Some(Asks::Approval { quorum, .. }) = asked.map(|asked| &asked.asks) {
-        guard.approvers.extend(quorum.groups.iter().cloned());
-    }
     Card {
         status: Some(status(view, past_time)),
         cluster: Some(badge(&plan.target.cluster, labels)),
@@ -52,8 +49,19 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
         request: Some(request.id),
         digest: Some(asked.map_or(request.digest, RunQuestion::digest).to_string()),
         finished: is_finished(request, past_time),
-        guard,
+        guard: Guard::view(view),
         ..Card::titled(tone(view, past_time), title(request))
+    }
+}
+
+/// Formats a value for people: a text as it is, a list of texts as lines, and the rest as YAML.
+pub fn plain_value(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(lines) if !lines.is_empty() && lines.iter().all(Value::is_string) => {
+            lines.iter().filter_map(Value::as_str).collect::<Vec<_>>().join("\n")
+        }
+        _ => yaml(value).trim_end().to_string(),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::ParseContext;
 use super::arguments::{CLUSTER, NAMESPACE};
+use super::habit::translate_word;
 use super::split::split;
 use super::tree::{entries, named, tree};
 use actions::{catalogue::action, cluster::by_word};
@@ -56,6 +57,10 @@ pub fn complete(
     };
     let (mut fitting, others): (Vec<String>, Vec<String>) = candidates.into_iter().partition(continues);
     fitting.extend(others.into_iter().filter(is_name));
+    // Offer Petrel's command for a first word such as `status`.
+    if words.is_empty() && fitting.is_empty() {
+        fitting.extend(translate_word(&current).map(|texts| texts.join(" ")));
+    }
     fitting.dedup();
     fitting.truncate(MAX_SUGGESTIONS);
     fitting

@@ -2,7 +2,7 @@
 
 use super::arguments::{ALL, NAMESPACE};
 use super::split::join;
-use super::tree::{CommandEntry, entry};
+use super::tree::{CommandEntry, entry, joined};
 use actions::catalogue::Kind;
 use clap::{Arg, ArgAction};
 use std::{collections::BTreeMap, ops::RangeInclusive};
@@ -86,14 +86,15 @@ pub fn line(command: &str, values: &BTreeMap<String, String>) -> Option<String> 
         let Some(value) = given(name) else { continue };
         let Some(long) = arg.get_long() else {
             let takes_several = arg.get_num_args().is_some_and(|count| count.max_values() > 1);
-            let is_like_option = value.starts_with('-') && value.parse::<f64>().is_err();
+            let parts = if takes_several { value.split_whitespace().collect() } else { vec![value] };
+            // A value must become neither an option nor a part of the name, as in `drift accept`.
+            let is_misread = parts.iter().any(|part| {
+                part.starts_with('-') && part.parse::<i64>().is_err() || joined(command, part).is_some()
+            });
             // Keep positional values in order: once a value goes after `--`, all later values do
             // too.
-            let list = if is_like_option || !last.is_empty() { &mut last } else { &mut words };
-            match takes_several {
-                true => list.extend(value.split_whitespace().map(String::from)),
-                false => list.push(value.into()),
-            }
+            let list = if is_misread || !last.is_empty() { &mut last } else { &mut words };
+            list.extend(parts.into_iter().map(String::from));
             continue;
         };
         // The form contains the room's default namespace, which must not override "all namespaces".
@@ -189,6 +190,7 @@ mod tests {
             "scale deploy/x -1 --why=--dry-run"
         );
         assert_eq!(line(&[("target", "--dry-run"), ("replicas", "1")]), "scale -- --dry-run 1");
+        assert_eq!(line(&[("target", "deploy/x"), ("replicas", "-nan")]), "scale deploy/x -- -nan");
         assert_eq!(line(&[("target", "a b\"; x"), ("dry_run", "on")]), "scale 'a b\"; x' --dry-run");
     }
 

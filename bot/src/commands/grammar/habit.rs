@@ -61,13 +61,28 @@ fn with_own_options(mut words: Vec<Word>) -> Vec<Word> {
             None => (at + 1, words.get(at + 1).map_or("", |word| word.text.as_str())),
         };
         // kubectl has no relative numbers, so `--replicas=-1` must not remove a replica.
-        if !count.is_empty() && count.bytes().all(|b| b.is_ascii_digit()) {
+        if is_count(count) {
             let count = Word { text: count.to_string(), span: words[last].span.clone() };
             drop(words.drain(at..=last));
             words.push(count);
         }
     }
     words
+}
+
+fn is_count(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit())
+}
+
+/// Returns the option `--replicas` of `scale`, if its value is not a number of replicas.
+pub fn invalid_replicas(words: &[Word]) -> Option<&Word> {
+    let command = after_kubectl(words).unwrap_or(words).iter().find(|word| word.text != BREAK_GLASS)?;
+    let at = words.iter().position(|word| word.text.split('=').next() == Some("--replicas"))?;
+    let count = match words[at].text.split_once('=') {
+        Some((_, count)) => count,
+        None => words.get(at + 1).map_or("", |word| word.text.as_str()),
+    };
+    (command.text.eq_ignore_ascii_case("scale") && !is_count(count)).then_some(&words[at])
 }
 
 /// Turns `describe deploy web` into `describe deploy/web`.
@@ -163,13 +178,35 @@ pub fn translate(words: &[Word]) -> Option<Vec<String>> {
         ("delete", "pod" | "pods" | "po") => (&["delete-pod"], 2),
         ("autoscale", _) => (&["hpa", "propose"], 1),
         ("status", target) if target.contains('/') => (&["describe"], 1),
-        ("status" | "alerts" | "alert", _) => (&["incidents"], 1),
+        ("status" | "health" | "overview" | "problems" | "issues" | "alerts" | "alert", _) => {
+            (&["incidents"], 1)
+        }
+        ("list" | "ls" | "show", "alerts" | "status") => (&["incidents"], 2),
+        (
+            "list" | "ls" | "show",
+            "clusters" | "incidents" | "incident" | "requests" | "request" | "waiting",
+        ) => (&[], 1),
+        ("list" | "ls" | "show", command) if matches!(entry(command), Some(CommandEntry::Query(_))) => {
+            (&[], 1)
+        }
+        ("show", target) if target.contains('/') => (&["describe"], 1),
+        ("list" | "ls" | "show", kind) if by_word(kind).is_some() => (&["get"], 1),
+        ("cluster-info" | "contexts", _) | ("version", "") => (&["clusters"], 1),
+        ("auth", _) => (&["whoami"], texts.len()),
+        ("tail", _) => (&["logs"], 1),
+        ("search", _) => (&["find"], 1),
+        ("pending" | "approvals", _) => (&["waiting"], 1),
+        ("redeploy" | "bounce", _) => (&["restart"], 1),
+        ("reject", _) => (&["deny"], 1),
+        ("mute" | "snooze", _) => (&["silence"], 1),
         // These words begin questions, not misspelt commands.
         ("what" | "whats", _) => (&["incidents"], texts.len()),
         ("who" | "whos", _) if texts.iter().any(|text| text.starts_with("call")) => {
             (&["on-call"], texts.len())
         }
-        ("who" | "how" | "where" | "when", _) => (&["help"], texts.len()),
+        ("who" | "how" | "where" | "when" | "list" | "ls" | "show", _) | ("start", "") => {
+            (&["help"], texts.len())
+        }
         (kind, _) if by_word(kind).is_some() && !is_command(kind) => (&["get"], 0),
         _ => (&[], 0),
     };
@@ -180,6 +217,11 @@ pub fn translate(words: &[Word]) -> Option<Vec<String>> {
     quote_reason(&mut texts);
     drop(texts.splice(..0, glass));
     (texts != typed).then_some(texts)
+}
+
+/// Translates a single word, such as `status` or `pods`.
+pub fn translate_word(text: &str) -> Option<Vec<String>> {
+    translate(&[Word { text: text.to_string(), span: 0..text.len() }])
 }
 
 /// Returns the words after `kubectl` and its leading options. Returns `None` for other commands.
@@ -211,6 +253,34 @@ pub fn advice(words: &[Word]) -> Option<&'static str> {
             "Petrel has no `edit`. `apply` changes an object with a manifest. In the console, the form of \
              `apply` has an editor.",
         ),
+        "create" if second == "job" => {
+            Some("Petrel has no `create job`. `run-job cj/NAME` starts a Job from a CronJob.")
+        }
+        "run" if joined(&first, second).is_none() => Some(
+            "Petrel has no `run`. `run-job cj/NAME` starts a Job, and `apply` creates any object. To start a \
+             runbook, type its name.",
+        ),
+        "create" | "expose" | "patch" | "replace" | "annotate" if joined(&first, second).is_none() => {
+            Some("Petrel does this with a manifest. `apply` creates or changes any object.")
+        }
+        "diff" => Some("Petrel has no `diff`. Add `--dry-run` to a change to see its plan and diff."),
+        "stop" | "kill" | "abort" => Some(
+            "Petrel has several ways to stop something. `cancel ID` stops a request, `scale deploy/NAME 0` \
+             stops a workload, and `delete-pod NAME` deletes a pod.",
+        ),
+        "start" if !second.is_empty() => Some(
+            "Petrel has no `start`. `scale deploy/NAME 1` starts a stopped workload, and `run-job cj/NAME` \
+             starts a Job.",
+        ),
+        "revert" => {
+            Some("Petrel has no `revert`. `rollback` takes back a release, and `undo ID` reverses a request.")
+        }
+        "yes" | "ok" | "lgtm" => {
+            Some("This approves nothing. Press “Approve” on the card of the request, or type `approve ID`.")
+        }
+        "port-forward" | "proxy" | "cp" => {
+            Some("Petrel opens no connection to a pod. `logs` and `describe` show what a pod does.")
+        }
         "set" if second == "env" => {
             Some("Petrel has no `set env`. `config-set` changes a ConfigMap, and `apply` changes any object.")
         }

@@ -1,5 +1,6 @@
 //! Help texts: the list of commands, the help of one command, and the page `docs/COMMANDS.md`.
 
+use super::habit::translate_word;
 use super::tree::{BREAK_GLASS, CommandEntry, GROUPS, RUNBOOKS, entries, entry, example, tree};
 use crate::cards::{Card, Code, Tone};
 use actions::similar::nearest;
@@ -21,7 +22,9 @@ pub fn command_help(topic: Option<&str>) -> Card {
             Card { code, ..Card::titled(Tone::Neutral, title) }
         }
         None => {
+            let translated = translate_word(topic).and_then(|texts| entry(texts.first()?));
             let near = nearest(topic, entries().iter().map(CommandEntry::name));
+            let near = translated.map(|entry| entry.name()).or(near);
             let near = near.map(|near| format!("Did you mean `help {near}`?"));
             Card {
                 text: Some(near.unwrap_or_else(|| "`help` lists all commands.".into())),

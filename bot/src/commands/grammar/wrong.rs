@@ -255,6 +255,11 @@ fn completed<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'
 
 /// Turns an error of clap into a message for people.
 pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
+    if let Some(option) = habit::invalid_replicas(words) {
+        let hint = "To add or remove replicas, write `scale deploy/NAME +2` or `scale deploy/NAME -2`.";
+        let wrong = Wrong::new("--replicas needs a whole number of 0 or more", Some(option.span.clone()));
+        return wrong.hint(hint.into());
+    }
     let context = |kind| {
         error.context().find(|(known, _)| *known == kind).map(|(_, value)| texts(value)).unwrap_or_default()
     };

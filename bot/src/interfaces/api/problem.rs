@@ -64,7 +64,7 @@ impl From<LedgerError> for Problem {
         tracing::warn!(%error, "could not answer an API call");
         if error.is_transient() {
             let detail = "The database does not answer. Repeat the call with the same Idempotency-Key.";
-            return Problem::new(StatusCode::SERVICE_UNAVAILABLE, "The database does not answer", detail);
+            return Problem::new(StatusCode::SERVICE_UNAVAILABLE, "Temporarily unavailable", detail);
         }
         let detail = "The database rejected the call, and nothing was done. See Petrel's log.";
         Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "Database error", detail)

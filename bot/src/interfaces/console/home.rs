@@ -1,4 +1,4 @@
-//! The home page: open incidents, requests that need approval, recent changes, and the clusters.
+//! The home page: open incidents, requests that wait for people, recent changes, and the clusters.
 
 use super::draw::home::{HomePage, RunsOutIn};
 use super::problem::ErrorPage;
@@ -34,12 +34,14 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
     let in_states =
         |states: Vec<RequestState>| RequestFilter { states, limit: ROWS, ..RequestFilter::default() };
     let filter = IncidentFilter { open: true, limit: ROWS, ..IncidentFilter::default() };
-    let (incidents, silences, waiting, changes) = futures::try_join!(
+    let (incidents, silences, waiting, mut asking, changes) = futures::try_join!(
         app.incidents_for(&who, filter, now),
         app.ledger.silences(now),
         app.requests_for(&who, in_states(vec![RequestState::Awaiting]), now),
+        app.asking_for(&who, now),
         app.requests_for(&who, in_states(CHANGES.to_vec()), now),
     )?;
+    asking.truncate(ROWS as usize);
     let (names, _) = app.clusters_for(&who, now);
     let clusters: Vec<Cluster> = names.iter().filter_map(|name| app.clusters.get(name).ok()).collect();
     let health =
@@ -56,6 +58,7 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
         incidents: &incidents,
         silences: &silences,
         waiting: &waiting.rows,
+        asking: &asking,
         changes: &changes.rows,
         clusters: &health,
         capacity: &capacity,

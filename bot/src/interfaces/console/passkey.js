@@ -10,14 +10,10 @@
   const put = (fields) => { for (const name in fields) form.elements.namedItem(name).value = fields[name]; };
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
-    const challenge = bytes(form.dataset.passkey), person = form.dataset.person;
+    let challenge = bytes(form.dataset.passkey);
+    const person = form.dataset.person;
     const known = form.dataset.known.split(" ").filter(Boolean).map((id) => ({ type: "public-key", id: bytes(id) }));
     try {
-      if (known.length) {
-        const publicKey = { challenge, allowCredentials: known, userVerification: "required" };
-        const { id, response } = await navigator.credentials.get({ publicKey });
-        put({ id, client_data: text(response.clientDataJSON), authenticator: text(response.authenticatorData), signature: text(response.signature) });
-      }
       if (person) {
         const user = { id: new TextEncoder().encode(person), name: person, displayName: person };
         const publicKey = {
@@ -26,6 +22,13 @@
         };
         const { id, response } = await navigator.credentials.create({ publicKey });
         put({ new_id: id, new_client_data: text(response.clientDataJSON), new_authenticator: text(response.getAuthenticatorData()), new_key: text(response.getPublicKey()) });
+        // The existing passkey confirms exactly this new key.
+        challenge = new TextEncoder().encode(form.dataset.passkey + text(response.getPublicKey()));
+      }
+      if (known.length) {
+        const publicKey = { challenge, allowCredentials: known, userVerification: "required" };
+        const { id, response } = await navigator.credentials.get({ publicKey });
+        put({ id, client_data: text(response.clientDataJSON), authenticator: text(response.authenticatorData), signature: text(response.signature) });
       }
       form.submit();
     } catch (error) {

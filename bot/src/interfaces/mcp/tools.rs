@@ -155,6 +155,14 @@ mod tests {
             json!({"target": "deploy/checkout", "since": "2h", "namespace": "shop", "cluster": "prod-eu"});
         let typed = "logs-patterns deploy/checkout --since 2h --namespace shop --cluster prod-eu";
         assert_eq!(line("logs_patterns", arguments), Some(Ok(typed.into())));
+        // An argument becomes neither a command that writes nor an option.
+        for (tool, arguments, typed) in [
+            ("drift", json!({"target": "accept"}), "drift -- accept"),
+            ("inspect", json!({"cluster": "accept"}), "inspect -- accept"),
+            ("find", json!({"words": "web --help"}), "find -- web --help"),
+        ] {
+            assert_eq!(line(tool, arguments), Some(Ok(typed.into())));
+        }
         let wrong = json!({"id": "1f3c9a2b", "namespcae": "shop"});
         assert_eq!(
             line("get_request", wrong).unwrap().unwrap_err(),

@@ -82,7 +82,7 @@ impl Receiver {
         };
         match received {
             Ok(Received::Event(arrival)) => {
-                if is_form && let Some(why) = self.wrong_cluster(&arrival.event).await {
+                if is_form && let Some(why) = self.wrong_cluster(&arrival).await {
                     return keep_form_open(&why);
                 }
                 let stored = self.store(&arrival, STORE_WITHIN.saturating_sub(started.elapsed())).await;
@@ -118,11 +118,14 @@ impl Receiver {
 
     /// Checks the cluster's name that a person typed into a form. Returns an error text if the name
     /// is wrong. If the database does not answer in time, the vote checks the name later.
-    async fn wrong_cluster(&self, event: &ChatEvent) -> Option<String> {
-        let ChatEvent::Click { request, typed: Some(typed), .. } = event else { return None };
-        let view = tokio::time::timeout(CHECK_WITHIN, self.app.ledger.view(*request)).await.ok()?.ok()??;
-        let cluster = view.request.plan.target.cluster;
-        // Do not reveal the correct name: the person may not be allowed to see the request.
+    /// Skips the check if the person may not read the request. Otherwise they could guess the name.
+    async fn wrong_cluster(&self, arrival: &Arrival) -> Option<String> {
+        let ChatEvent::Click { request, typed: Some(typed), .. } = &arrival.event else { return None };
+        let view = async {
+            let who = self.app.gate.who(&arrival.actor).await.ok()??;
+            self.app.view_for(&who, *request, Timestamp::now()).await.ok()?
+        };
+        let cluster = tokio::time::timeout(CHECK_WITHIN, view).await.ok()??.request.plan.target.cluster;
         (*typed != cluster).then(|| "This is not the cluster's name. Type it as the card shows it.".into())
     }
 

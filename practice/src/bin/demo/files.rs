@@ -17,9 +17,9 @@ use std::path::{Path, PathBuf};
 /// People who can sign in to the demo, with their roles.
 const PEOPLE: &[(&str, &str)] = &[("ann", "on call"), ("bob", "approver"), ("cat", "approver")];
 
-/// The text that the demo prints when Prometheus has its data.
+/// The text that the demo prints after the welcome message if Prometheus runs.
 pub const METRICS: &str = "\
-Two weeks of metrics are there now. Type as ann
+Two weeks of metrics are ready. Type as ann
   forecast deploy/checkout -n shop -c prod-eu
   nodes forecast -c prod-eu
   objectives                                                                 (the error budgets of the shop)

@@ -11,19 +11,18 @@ use anyhow::{Context, bail};
 use clap::Parser;
 use files::Files;
 use practice::{Practice, PracticeConfig, Product, definitions};
-use prometheus::Watching;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::process::{ExitCode, ExitStatus, Stdio};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::Instant;
 
 /// Starts the demo: two practice clusters with a shop in each, and Petrel with its console.
 #[derive(Parser)]
@@ -34,12 +33,13 @@ struct Arguments {
     /// Address of the console.
     #[arg(long, default_value = "127.0.0.1:8420")]
     listen: SocketAddr,
+    /// Seconds from the welcome message to the bad release. Tests shorten it.
+    #[arg(long, default_value_t = 30, hide = true)]
+    trouble_after: u64,
 }
 
 /// Start-up time of a pod. It is just long enough for people to watch a rollout.
 const SPEED: Duration = Duration::from_secs(2);
-/// Time from the welcome message to the first incident.
-const TROUBLE_AFTER: Duration = Duration::from_secs(30);
 /// Maximum start-up time of Petrel. Postgres may first have to recover or to create its files.
 const READY_WITHIN: Duration = Duration::from_secs(90);
 /// Maximum time for a program to stop. Petrel first finishes its current steps.
@@ -69,57 +69,66 @@ async fn run() -> anyhow::Result<()> {
     trouble::standing(&staging);
     kafka(&staging);
 
-    let mut petrel = serve(&files, ask.listen)?;
-    let result = tokio::select! {
-        ready = ready(ask.listen) => match ready {
-            Ok(()) => {
-                println!("{}", files.welcome(&address(ask.listen)));
-                let measured = [("prod-eu", &production), ("staging", &staging)];
-                let mut watching = None;
-                let result = tokio::select! {
-                    () = story(&files, ask.listen, measured, &mut watching) => Ok(()),
-                    () = patrol::run(&files, ask.listen, &production) => Ok(()),
-                    status = petrel.wait() => Err(ended(&files, status?)),
-                    _ = interrupt.recv() => Ok(()),
-                    _ = terminate.recv() => Ok(()),
-                };
-                if let Some(servers) = watching {
-                    servers.stop(&files).await;
-                }
-                result
+    let mut stopped = pin!(async {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    });
+    let mut result = Ok(());
+    // Start Prometheus before Petrel. Otherwise the first cards would show connection errors.
+    tokio::select! {
+        watching = prometheus::start(&files, ask.listen, [("prod-eu", &production), ("staging", &staging)]) => {
+            result = run_petrel(&files, &ask, &production, watching.is_some(), stopped.as_mut()).await;
+            if let Some(servers) = watching {
+                servers.stop(&files).await;
             }
-            Err(error) => Err(error.context(files.log_end())),
-        },
-        status = petrel.wait() => Err(ended(&files, status?)),
-        _ = interrupt.recv() => Ok(()),
-        _ = terminate.recv() => Ok(()),
-    };
-    end(&mut petrel, "petrel").await;
+        }
+        () = stopped.as_mut() => {}
+    }
     production.stop().await;
     staging.stop().await;
     result
 }
 
-/// Starts Prometheus, and then releases a crashing version from time to time. Never returns.
-async fn story(
+/// Runs Petrel and log patrol until `stopped` completes or Petrel ends.
+async fn run_petrel(
     files: &Files,
-    petrel: SocketAddr,
-    clusters: [(&'static str, &Practice); 2],
-    watching: &mut Option<Watching>,
-) {
-    let begun = Instant::now();
-    *watching = prometheus::start(files, petrel, clusters).await;
-    if watching.is_some() {
-        println!("{}", files::METRICS);
-        tokio::time::sleep_until(begun + TROUBLE_AFTER).await;
-        let (name, production) = clusters[0];
-        if let Some((workload, tag)) = trouble::bad_release(production) {
-            println!(
-                "Release {tag} of {workload} is crashing in {name}. The incident appears in #ops within seconds.\n"
-            );
-        }
+    ask: &Arguments,
+    production: &Practice,
+    has_metrics: bool,
+    stopped: impl Future<Output = ()>,
+) -> anyhow::Result<()> {
+    let mut petrel = serve(files, ask.listen)?;
+    let running = async {
+        ready(ask.listen).await.with_context(|| files.log_end())?;
+        println!("{}", files.welcome(&address(ask.listen)));
+        let trouble = async {
+            if has_metrics {
+                story(production, Duration::from_secs(ask.trouble_after)).await;
+            }
+        };
+        tokio::join!(trouble, patrol::run(files, ask.listen, production));
+        anyhow::Ok(())
+    };
+    let result = tokio::select! {
+        result = running => result,
+        status = petrel.wait() => Err(ended(files, status?)),
+        () = stopped => Ok(()),
+    };
+    end(&mut petrel, "petrel").await;
+    result
+}
+
+/// Suggests commands that use the metrics, and later releases a crashing version.
+async fn story(production: &Practice, trouble_after: Duration) {
+    println!("{}", files::METRICS);
+    tokio::time::sleep(trouble_after).await;
+    if let Some((workload, tag)) = trouble::bad_release(production) {
+        println!(
+            "Release {tag} of {workload} is crashing in prod-eu. The incident appears in #ops within seconds.\n"
+        );
     }
-    std::future::pending().await
 }
 
 /// Starts a practice cluster. The first start creates a running shop with a history. Later, pods

@@ -179,6 +179,7 @@ async fn measure_past(folder: &Path, clusters: &[(&'static str, &Practice); 2]) 
     if until - from < 2 * STEP {
         return Ok(());
     }
+    println!("Preparing metrics. This can take a minute; the links for signing in follow.");
     let text = folder.join("past.openmetrics");
     let (file, of) = (text.clone(), clusters.map(|(name, cluster)| (name, cluster.clone())));
     let written = tokio::task::spawn_blocking(move || -> std::io::Result<()> {

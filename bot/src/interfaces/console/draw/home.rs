@@ -18,6 +18,8 @@ pub struct HomePage<'a> {
     pub silences: &'a [Silence],
     /// Requests that wait for an approval by anybody.
     pub waiting: &'a [Request],
+    /// Started requests that wait for an answer by anybody.
+    pub asking: &'a [Request],
     pub changes: &'a [Request],
     /// All clusters. `None` stands for a cluster that has not responded yet.
     pub clusters: &'a [(String, Option<Health>)],
@@ -40,7 +42,7 @@ impl HomePage<'_> {
             html! {
                 h1.hush { "Home" }
                 div.columns id="live" data-refresh="5" {
-                    div { (self.open_incidents()) (self.waiting()) (self.changes()) }
+                    div { (self.open_incidents()) (self.asking()) (self.waiting()) (self.changes()) }
                     div { (self.clusters()) (capacity(self.capacity)) }
                 }
             },
@@ -58,6 +60,17 @@ impl HomePage<'_> {
                     @for (one, handling) in self.incidents {
                         (incident::row(one, handling, is_production(one), &awaiting, self.silences))
                     }
+                }
+            }
+        }
+    }
+
+    fn asking(&self) -> Markup {
+        html! {
+            @if !self.asking.is_empty() {
+                section aria-labelledby="asking" {
+                    h2 id="asking" { "Waiting for a decision" }
+                    (self.requests(self.asking))
                 }
             }
         }

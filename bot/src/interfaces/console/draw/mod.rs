@@ -3,6 +3,7 @@
 pub mod card;
 pub mod command;
 pub mod drill;
+mod entry;
 pub mod findings;
 pub mod home;
 pub mod icon;

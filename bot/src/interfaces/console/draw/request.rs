@@ -2,6 +2,7 @@
 
 use super::{
     card::{Clicks, card},
+    entry::sentence,
     parts::{cluster_badge, code, state_pill, state_words, time, tone},
     prose::prose,
 };
@@ -311,6 +312,9 @@ pub fn entries(entries: &[Entry], requests: &[Request], incidents: &[Incident]) 
                     @for entry in entries {
                         @let about = incident_of_entry(entry);
                         @let incident = incidents.iter().find(|one| Some(one.id) == about);
+                        @let request = requests.iter().find(|one| Some(one.id) == entry.request);
+                        @let title = request.map(draw::title);
+                        @let said = sentence(entry, title.as_deref()).unwrap_or_default();
                         tr data-entry=(entry.id) {
                             td { @match entry.seq {
                                 Some(seq) => span.sealed title="sealed into the hash chain" { "#" (seq) },
@@ -318,18 +322,25 @@ pub fn entries(entries: &[Entry], requests: &[Request], incidents: &[Incident]) 
                             } }
                             td { (time(entry.at)) }
                             td {
-                                code { (visible::line(&entry.kind)) }
-                                @if let Some(request) = entry.request {
-                                    " " a href={ "/requests/" (request) } { (request.short()) }
+                                @if !said.is_empty() {
+                                    p {
+                                        (visible::line(&said))
+                                        @if let Some(state) = outcome(entry) { " " strong { (state_words(state)) } }
+                                    }
                                 }
-                                @if let Some(state) = outcome(entry) { " " strong { (state_words(state)) } }
-                                @if let Some(request) = requests.iter().find(|one| Some(one.id) == entry.request) {
-                                    p { (visible::line(&draw::title(request))) }
+                                @if let Some(title) = title.as_deref().filter(|title| !said.contains(*title)) {
+                                    p { (visible::line(title)) }
+                                }
+                                @if let Some(request) = request {
                                     p.small { (visible::line(&request.plan.target.to_string())) }
                                 } @else if let (None, Some(line)) = (entry.request, entry.body["line"].as_str()) {
                                     p.small { (visible::line(line)) }
                                 }
                                 @if let Some(incident) = incident { (incident_link(incident)) }
+                                p.small {
+                                    code { (visible::line(&entry.kind)) }
+                                    @if let Some(id) = entry.request { " " a href={ "/requests/" (id) } { (id.short()) } }
+                                }
                             }
                             td { (visible::line(&entry.actor)) }
                             td { details data-keep={ "entry-" (entry.id) } {

@@ -1,5 +1,5 @@
 //! Passkeys: people register theirs, and use them for approvals that the policy protects. Each
-//! confirmation applies to one request, one plan and one session.
+//! confirmation applies to one request, one plan or question, and one session.
 
 mod proof;
 
@@ -13,7 +13,11 @@ use super::viewer::Viewer;
 use crate::{
     app::App,
     cards::{draw::badge, visible},
-    commands::{decide::vote, people::notify_passkey, reply::Reply},
+    commands::{
+        decide::{answer, vote},
+        people::notify_passkey,
+        reply::Reply,
+    },
 };
 use actions::gate::Ballot;
 use axum::extract::{Path, State};
@@ -22,7 +26,7 @@ use axum::http::header::HOST;
 use axum::response::Redirect;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::Timestamp;
-use ledger::{Decision, Passkey, RequestId, RequestView, Verdict};
+use ledger::{Asks, Decision, Passkey, RequestId, RequestView, RunChoice, RunQuestion, Verdict};
 use maud::{Markup, html};
 use proof::PasskeyStatement;
 use reqwest::Url;
@@ -30,8 +34,7 @@ use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
 const NO_SUCH: ErrorPage = ErrorPage::NotFound("This request does not exist.");
-/// Returns the subject of the challenge for a new passkey. It changes with each new passkey, so
-/// that nobody can use a confirmation twice.
+/// Returns the subject of the challenge for a new passkey. It changes with each new passkey.
 fn adding(count: usize) -> String {
     format!("add {count}")
 }
@@ -60,12 +63,20 @@ fn challenge(viewer: &Viewer, about: &str) -> String {
 }
 
 /// Verifies the response of one of the viewer's passkeys, and stores its new counter.
-async fn check(app: &App, viewer: &Viewer, used: &Use, about: &str, console: &Url) -> Result<(), ErrorPage> {
+/// Many passkeys have no counter, so a response can be sent again. `challenge` must therefore cover
+/// everything that the response allows.
+async fn check(
+    app: &App,
+    viewer: &Viewer,
+    used: &Use,
+    challenge: &str,
+    console: &Url,
+) -> Result<(), ErrorPage> {
     let person = viewer.who().person;
     let known = app.ledger.passkeys(&person).await?;
     let known = known.iter().find(|known| known.id == used.id);
     let known = known.ok_or_else(|| ErrorPage::Bad("This passkey is not one of yours.".into()))?;
-    let checked = used.statement.verify(&used.signature, known, &challenge(viewer, about), console);
+    let checked = used.statement.verify(&used.signature, known, challenge, console);
     let checked = checked.map_err(|why| ErrorPage::Bad(why.into()))?;
     match app.ledger.count_passkey(&person, &checked).await? {
         true => Ok(()),
@@ -104,7 +115,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Marku
             h1 { "Passkeys" }
             p { "Some changes can be approved only with a passkey: your fingerprint, your face, or a key with a PIN." }
             ul { @for passkey in &known { li data-known-passkey { "Added " (time(passkey.added_at)) } } }
-            @if !known.is_empty() { p.small { "To add a passkey, you must first confirm with an existing one." } }
+            @if !known.is_empty() { p.small { "Your browser creates the new passkey, and then asks you to confirm with an existing one." } }
             (form(&viewer, &adding(known.len()), &known, Some(&viewer.name), add))
         },
     ))
@@ -134,13 +145,15 @@ pub(super) async fn add(
     if count >= MAX_PASSKEYS {
         return Err(ErrorPage::Bad(format!("A person can have at most {MAX_PASSKEYS} passkeys.")));
     }
-    let about = adding(app.ledger.passkeys(&person).await?.len());
+    let challenge = challenge(&viewer, &adding(app.ledger.passkeys(&person).await?.len()));
     if count > 0 {
-        check(&app, &viewer, &add.used, &about, &console).await?;
+        // The confirmation covers the new key, so that a copy of it cannot add another key.
+        let with_key = URL_SAFE_NO_PAD.encode(format!("{challenge}{}", add.new_key));
+        check(&app, &viewer, &add.used, &with_key, &console).await?;
     }
     let statement =
         PasskeyStatement { client_data: add.new_client_data, authenticator: add.new_authenticator };
-    let made = statement.new_key(&add.new_key, &challenge(&viewer, &about), &console);
+    let made = statement.new_key(&add.new_key, &challenge, &console);
     let (key, counter) = made.map_err(|why| ErrorPage::Bad(why.into()))?;
     let passkey = Passkey { id: add.new_id, key, counter, added_at: Timestamp::now() };
     app.ledger.add_passkey(&person, &viewer.actor, &passkey).await?;
@@ -153,24 +166,41 @@ async fn readable(app: &App, viewer: &Viewer, id: &str) -> Result<RequestView, E
     app.view_for(&viewer.who(), id, Timestamp::now()).await?.ok_or(NO_SUCH)
 }
 
+/// Returns the question of a started run, and the answer to it that needs a passkey.
+fn protected(view: &RequestView) -> Option<(&RunQuestion, RunChoice)> {
+    let asked = view.asks()?;
+    Some((asked, asked.needs_passkey(&view.request.decision)?))
+}
+
 /// Handles `GET /requests/{id}/passkey`: shows the plan with a button that approves it with a
-/// passkey.
+/// passkey. If its run asks a question, the button approves the rest or skips the failed step.
 pub(super) async fn question(
     State(app): State<App>,
     viewer: Viewer,
     Path(id): Path<String>,
 ) -> Result<Markup, ErrorPage> {
-    let request = readable(&app, &viewer, &id).await?.request;
+    let view = readable(&app, &viewer, &id).await?;
+    let (request, asked) = (&view.request, protected(&view).map(|(asked, _)| asked));
     let known = app.ledger.passkeys(&viewer.who().person).await?;
-    let (plan, digest) = (&request.plan, request.digest.to_string());
-    let types = matches!(&request.decision, Decision::Needs { quorum, .. } if quorum.type_cluster);
+    let (plan, digest) = (&request.plan, asked.map_or(request.digest, RunQuestion::digest).to_string());
+    let types =
+        asked.is_none() && matches!(&request.decision, Decision::Needs { quorum, .. } if quorum.type_cluster);
     let badge = badge(&plan.target.cluster, &app.labels(&plan.target.cluster));
     let rest = html! {
         input type="hidden" name="digest" value=(digest);
         @if types {
             label { span { "Type " strong { (plan.target.cluster) } " to confirm" } input name="typed" required autocapitalize="none"; }
         }
-        button.button.primary { "Approve with your passkey" }
+        @if let Some(RunQuestion { step, asks: Asks::Failure { why }, .. }) = asked {
+            p { "Step " (step + 1) " failed: " (visible::line(why)) }
+            label { span { "Why can it be skipped?" } input name="reason" required; }
+            button.button.primary { "Skip with your passkey" }
+        } @else if let Some(RunQuestion { asks: Asks::Approval { show, .. }, .. }) = asked {
+            @if !show.is_null() { pre.code tabindex="0" { (visible::block(&crate::cards::draw::plain_value(show))) } }
+            button.button.primary { "Approve the rest with your passkey" }
+        } @else {
+            button.button.primary { "Approve with your passkey" }
+        }
     };
     Ok(layout::bare(
         "Approve",
@@ -191,6 +221,7 @@ pub(super) async fn question(
 pub(super) struct PasskeyApproval {
     digest: String,
     typed: Option<String>,
+    reason: Option<String>,
     #[serde(flatten)]
     used: Use,
 }
@@ -202,22 +233,33 @@ pub(super) async fn approve(
     headers: HeaderMap,
     VerifiedForm(viewer, form): VerifiedForm<PasskeyApproval>,
 ) -> Result<Redirect, ErrorPage> {
-    let request = readable(&app, &viewer, &id).await?.request;
+    let view = readable(&app, &viewer, &id).await?;
+    let request = view.request.id;
     let digest =
         form.digest.parse().map_err(|_| ErrorPage::Bad("The form is invalid. Reload the page.".into()))?;
-    check(&app, &viewer, &form.used, &format!("{} {}", request.id, form.digest), &console(&app, &headers)?)
-        .await?;
-    app.ledger.confirm_with_passkey(request.id, &viewer.who().person, &digest).await?;
-    let ballot = Ballot {
-        request: request.id,
-        actor: viewer.actor,
-        verdict: Verdict::Approve,
-        digest: Some(form.digest),
-        reason: None,
-        typed: form.typed,
+    let challenge = challenge(&viewer, &format!("{request} {}", form.digest));
+    check(&app, &viewer, &form.used, &challenge, &console(&app, &headers)?).await?;
+    app.ledger.confirm_with_passkey(request, &viewer.who().person, &digest).await?;
+    let now = Timestamp::now();
+    // Some people may read the request only while its run asks them.
+    let keeps_access = app.may_read(&viewer.who(), &crate::access::guard::Guard::request(&view.request), now);
+    let reply = if let Some((_, choice)) = protected(&view) {
+        let why = form.reason.as_deref().filter(|why| !why.trim().is_empty());
+        answer(&app, &viewer.actor, request, choice, Some(digest), why, now).await?
+    } else {
+        let ballot = Ballot {
+            request,
+            actor: viewer.actor,
+            verdict: Verdict::Approve,
+            digest: Some(form.digest),
+            reason: None,
+            typed: form.typed,
+        };
+        vote(&app, &ballot, now).await?
     };
-    match vote(&app, &ballot, Timestamp::now()).await? {
+    match reply {
         Reply::Refused(refusal) => Err(ErrorPage::Bad(refusal.to_string())),
-        _ => Ok(Redirect::to(&format!("/requests/{}", request.id))),
+        _ if keeps_access => Ok(Redirect::to(&format!("/requests/{request}"))),
+        _ => Ok(Redirect::to("/")),
     }
 }
