@@ -40,6 +40,8 @@ pub(crate) const LOST_GROUPS: &str =
     "The requester has signed out or lost a group since the first request. Request the change again.";
 /// Maximum time for planning. People in a chat should not have to wait longer.
 const PLAN_DEADLINE: Duration = Duration::from_secs(10);
+/// Maximum length of a reason in characters, because Petrel stores reasons for ever.
+const MAX_REASON_CHARS: usize = 4_000;
 /// The form of a code for `people link`.
 static LINK_CODE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new("[[:alnum:]]{4}-[[:alnum:]]{4}-[[:alnum:]]{4}").expect("a valid pattern"));
@@ -437,6 +439,13 @@ impl Gate {
         self.record_refusal("ask.rejected", &ask.actor, None, body, now).await?;
         Ok(submitted)
     }
+}
+
+/// Refuses a reason or a typed confirmation that is too long to store, even in the log of refusals.
+fn too_long(text: Option<&str>) -> Option<Refusal> {
+    (text?.chars().count() > MAX_REASON_CHARS).then(|| Refusal::Policy {
+        reason: format!("A reason or confirmation can have at most {MAX_REASON_CHARS} characters."),
+    })
 }
 
 fn stranger(policy: &Policy, actor: &Actor) -> Refusal {

@@ -52,6 +52,9 @@ type LateGauge = Family<[(&'static str, &'static str); 0], Gauge>;
 
 pub struct Metrics {
     registry: Registry,
+    /// Gauges from the database. They are left out while it does not answer.
+    stored: Registry,
+    database_up: Gauge,
     /// Metrics whose names do not begin with `petrel_`.
     others: Registry,
     inspections: Family<Inspected, Counter>,
@@ -64,6 +67,7 @@ pub struct Metrics {
     requests: Family<InState, Gauge>,
     runs: Family<InState, Gauge>,
     unknown_runs: Gauge,
+    overdue_undos: Gauge,
     undelivered: Gauge,
     given_up: Gauge,
     failures: Family<OnPlatform, Counter>,
@@ -105,6 +109,8 @@ impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("petrel");
         let r = &mut registry;
+        let mut stored = Registry::with_prefix("petrel");
+        let s = &mut stored;
         let mut others = Registry::default();
         let inspection_duration = Family::default();
         let help = "Duration of the last check, by cluster and check";
@@ -125,22 +131,27 @@ impl Default for Metrics {
             ),
             delivery: duration(r, "delivery_duration", "Time to draw and deliver a card"),
             run_starts: duration(r, "run_start_duration", "Time from the approval of a change to its start"),
-            requests: add(r, "requests", "Open requests, by state"),
-            runs: add(r, "runs", "Runs that wait for a worker (queued) or have one (held)"),
+            requests: add(s, "requests", "Open requests, by state"),
+            runs: add(s, "runs", "Runs that wait for a worker (queued) or have one (held)"),
             unknown_runs: add(
-                r,
+                s,
                 "unknown_runs",
                 "Runs of the last day whose result Petrel could not determine",
             ),
-            undelivered: add(r, "undelivered_cards", "Cards that wait for their delivery"),
-            given_up: add(r, "given_up_cards", "Cards that could not be delivered within the last day"),
+            overdue_undos: add(
+                s,
+                "overdue_undos",
+                "Drills and temporary changes whose time is over, and whose undo keeps failing",
+            ),
+            undelivered: add(s, "undelivered_cards", "Cards that wait for their delivery"),
+            given_up: add(s, "given_up_cards", "Cards that could not be delivered within the last day"),
             failures: add(r, "delivery_failures", "Failed attempts to deliver a card, by platform"),
             chat_connected: add(
                 r,
                 "chat_connected",
                 "Open connections of this replica to Slack's Socket Mode or Discord's gateway, by platform",
             ),
-            unhandled: add(r, "unhandled_events", "Typed lines and clicks that wait to be handled"),
+            unhandled: add(s, "unhandled_events", "Typed lines and clicks that wait to be handled"),
             intake: duration(r, "intake_duration", "Time to store a webhook message"),
             intake_events: add(
                 r,
@@ -152,10 +163,10 @@ impl Default for Metrics {
                 "intake_refused",
                 "Refused webhook messages, by reason: proof, size, rate, slow, malformed, cluster, database",
             ),
-            waiting_events: add(r, "waiting_events", "Events that wait to be assigned to incidents"),
-            incidents: add(r, "open_incidents", "Open incidents"),
-            blocked_rules: add(r, "blocked_rules", "Blocked rules; a person must unblock them"),
-            storms: add(r, "storms", "Clusters with an alert storm"),
+            waiting_events: add(s, "waiting_events", "Events that wait to be assigned to incidents"),
+            incidents: add(s, "open_incidents", "Open incidents"),
+            blocked_rules: add(s, "blocked_rules", "Blocked rules; a person must unblock them"),
+            storms: add(s, "storms", "Clusters with an alert storm"),
             unreachable: add(r, "unreachable_clusters", "Clusters that do not answer this replica"),
             unwatchable: add(
                 r,
@@ -171,21 +182,23 @@ impl Default for Metrics {
             ),
             panics: add(r, "panics", "Panics that interrupted a task"),
             unsealed_age: age(
-                r,
+                s,
                 "unsealed_entry_age",
                 "Age of the oldest entry of the audit log that is not sealed",
             ),
             audit_stream_delay: age(
-                r,
+                s,
                 "audit_stream_delay",
                 "How long the oldest unsent audit log entry has been waiting",
             ),
             forged_rows: add(
-                r,
+                s,
                 "forged_rows",
                 "Database rows without a valid signature, which Petrel ignored",
             ),
+            database_up: add(r, "database_up", "Whether the database answers this replica"),
             registry,
+            stored,
         }
     }
 }
@@ -302,6 +315,7 @@ impl Metrics {
         self.runs.get_or_create(&InState::of("queued")).set(whole(gauges.queued_runs));
         self.runs.get_or_create(&InState::of("held")).set(whole(gauges.held_runs));
         self.unknown_runs.set(whole(gauges.unknown_runs));
+        self.overdue_undos.set(whole(gauges.overdue_undos));
         self.undelivered.set(whole(gauges.undelivered_cards));
         self.given_up.set(whole(gauges.given_up_cards));
         self.unhandled.set(whole(gauges.unhandled_events));
@@ -311,6 +325,17 @@ impl Metrics {
         self.storms.set(whole(gauges.storms));
         self.unsealed_age.set(gauges.unsealed_age_s);
         self.forged_rows.set(whole(gauges.forged_rows));
+        self.database_up.set(1);
+        let mut text = String::new();
+        // Writing to a String cannot fail.
+        let _ = encode_registry(&mut text, &self.stored);
+        let _ = encode(&mut text, &self.registry);
+        text
+    }
+
+    /// Returns only the metrics of this process, and reports that the database does not answer.
+    pub fn text_without_database(&self) -> String {
+        self.database_up.set(0);
         let mut text = String::new();
         // Writing to a String cannot fail.
         let _ = encode(&mut text, &self.registry);

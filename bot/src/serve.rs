@@ -24,7 +24,7 @@ use jiff::Timestamp;
 use ledger::{Ticker, supervise};
 use secrecy::ExposeSecret;
 use std::{net::SocketAddr, os::fd::AsFd, sync::Arc, time::Duration, time::Instant};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tower_http::{catch_panic::CatchPanicLayer, trace::TraceLayer};
@@ -35,6 +35,9 @@ const STOP_WITHIN: Duration = Duration::from_secs(25);
 const SILENT_START: Duration = Duration::from_secs(1);
 /// Delay between attempts to listen for database notifications.
 const LISTEN_AGAIN: Duration = Duration::from_secs(1);
+/// How many connections can wait until Petrel accepts them. If the queue is full, the kernel drops
+/// new ones, including health checks. Linux limits the value to `net.core.somaxconn`.
+const BACKLOG: u32 = 65_535;
 
 pub fn router(app: App) -> axum::Router {
     let log = TraceLayer::new_for_http();
@@ -66,7 +69,7 @@ pub async fn serve(config: Config) -> Result<()> {
     watch_signals(stop.clone())?;
     // Check everything that needs no database first, so that people see errors immediately.
     let policy = load_policy(&config).await?;
-    let listeners = bind_listeners(&config).await?;
+    let listeners = bind_listeners(&config)?;
     let key =
         config.audit.as_ref().map(|audit| checkpoint::signing_key(&audit.signing_key_file)).transpose()?;
     let Some(database) = open_database(&config, &listeners.server, &stop).await? else { return Ok(()) };
@@ -167,22 +170,22 @@ struct Listeners {
 }
 
 /// Listens on all configured addresses, and checks their TLS files.
-async fn bind_listeners(config: &Config) -> Result<Listeners> {
-    let server = bind(config.server.listen, "[server]").await?;
+fn bind_listeners(config: &Config) -> Result<Listeners> {
+    let server = bind(config.server.listen, "[server]")?;
     let metrics = match config.metrics.listen {
         None => None,
-        Some(listen) => Some(bind(listen, "[metrics]").await?),
+        Some(listen) => Some(bind(listen, "[metrics]")?),
     };
     let mut external_metrics = Vec::new();
     for external in &config.external_metrics {
         tls(&external.tls).context("cannot serve external metrics")?;
-        external_metrics.push(bind(external.listen, "[[external_metrics]]").await?);
+        external_metrics.push(bind(external.listen, "[[external_metrics]]")?);
     }
     let operations = match &config.operations {
         None => None,
         Some(operations) => {
             tls(&operations.tls).context("cannot serve the webhooks of [operations]")?;
-            Some(bind(operations.listen, "[operations]").await?)
+            Some(bind(operations.listen, "[operations]")?)
         }
     };
     Ok(Listeners { server, metrics, external_metrics, operations })
@@ -190,8 +193,13 @@ async fn bind_listeners(config: &Config) -> Result<Listeners> {
 
 /// Listens on an address. `table` is the table in `petrel.toml` that contains it, for the error
 /// text.
-async fn bind(listen: SocketAddr, table: &str) -> Result<TcpListener> {
-    let bound = TcpListener::bind(listen).await;
+fn bind(listen: SocketAddr, table: &str) -> Result<TcpListener> {
+    let socket = if listen.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+    let bound = socket.and_then(|socket| {
+        socket.set_reuseaddr(true)?;
+        socket.bind(listen)?;
+        socket.listen(BACKLOG)
+    });
     bound.with_context(|| format!("cannot listen on {listen}; change `listen` below {table} in petrel.toml"))
 }
 
@@ -297,4 +305,19 @@ fn watch_signals(stop: CancellationToken) -> Result<()> {
         std::process::exit(130);
     });
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn many_connections_can_wait_until_petrel_accepts_them() {
+        let listener = bind(([127, 0, 0, 1], 0).into(), "[server]").unwrap();
+        let address = listener.local_addr().unwrap();
+        // A closed connection also stays in the queue.
+        for _ in 0..300 {
+            std::net::TcpStream::connect_timeout(&address, Duration::from_secs(5)).unwrap();
+        }
+    }
 }

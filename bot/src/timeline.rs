@@ -462,9 +462,8 @@ fn of_request(request: &Request, at: Timestamp) -> Moment {
 
 /// Returns the start of an incident, and its end if it has one.
 fn of_incident(incident: &Incident) -> Vec<Moment> {
-    let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
     let moment = |at, tone, what: &str| {
-        let text = format!("Incident {} at {}: {what}", names.join(", "), incident.group.place());
+        let text = format!("Incident {} at {}: {what}", incident.alert_names(), incident.group.place());
         let link = Some(format!("/incidents/{}", incident.id));
         Moment { tone, link, ..Moment::new(at, text, guard::incident(&incident.group).into()) }
     };

@@ -46,6 +46,44 @@ tests:
       - {alertname: PetrelRunsStartLate, eval_time: 30m}
       - {alertname: PetrelRunUnknown, eval_time: 30m}
 
+  - name: one replica loses the database, then both do, and then both stop
+    interval: 1m
+    input_series:
+      - {series: 'petrel_database_up{pod="a"}', values: 0x10 stale}
+      - {series: 'petrel_database_up{pod="b"}', values: 1x4 0x5 stale}
+      - {series: petrel_panics_total, values: 0x10 stale}
+    alert_rule_test:
+      - {alertname: PetrelDatabaseDown, eval_time: 6m}
+      - alertname: PetrelDatabaseDown
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Petrel's database does not answer
+              description: No replica can read the database, so people cannot approve changes and Petrel heals nothing. Petrel's log says why. Petrel continues when the database is back.
+      - {alertname: PetrelDown, eval_time: 10m}
+      - alertname: PetrelDown
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Petrel does not answer
+              description: No replica reports metrics, so people cannot approve changes and Petrel heals nothing. Look at Petrel's pods and database.
+
+  - name: an undo is late for two minutes, and another one keeps failing
+    interval: 1m
+    input_series:
+      - {series: petrel_overdue_undos, values: 1 1 0 1x10}
+    alert_rule_test:
+      - {alertname: PetrelUndoOverdue, eval_time: 7m}
+      - alertname: PetrelUndoOverdue
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: A drill or a temporary change stays after its end
+              description: "Petrel cannot undo 1 changes, and keeps trying. `requests --state running --state verifying` lists them, and their cards say why."
+
   - name: the last value of a deleted pod raises no alert
     interval: 1m
     input_series:

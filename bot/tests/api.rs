@@ -494,6 +494,10 @@ async fn the_api_description_lists_every_call_and_probes_and_metrics_work() {
     let told =
         (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer, or has no tables yet\n".to_string());
     assert_eq!(text("/readyz").await, told, "strangers learn nothing about the database");
+    let (status, without) = text("/metrics").await;
+    assert!(metrics.contains("\npetrel_database_up 1\n"), "{metrics}");
+    assert!(status == StatusCode::OK && without.contains("\npetrel_database_up 0\n"), "{without}");
+    assert!(without.contains("petrel_panics_total") && !without.contains("petrel_requests"), "{without}");
     env.app.stop.cancel();
     assert_eq!(text("/readyz").await.1, "stopping\n");
 }

@@ -67,6 +67,9 @@ async fn a_typed_denial_ends_a_request_and_details_are_private() {
     let details = env.click("eve", "details", &card).await.expect("a private answer");
     assert!(details.contains("rule \"the rest needs one\"") && details.contains("Undo"), "{details}");
     let id = card.request.unwrap().short();
+    let bare = env.post("bob", "approve").await.expect("a private answer");
+    assert!(bare.contains(&format!("`approve {id}`: scale ")), "{bare}");
+    assert!(!env.post("eve", "approve").await.expect("a private answer").contains(&id), "she may not vote");
     let missing = env.post("bob", &format!("deny {id}")).await.expect("a private answer");
     assert!(missing.contains("also needs --why"), "{missing}");
     let told = env.post("bob", &format!("deny {id} --why 'not during the sale'")).await;
@@ -116,6 +119,28 @@ async fn one_suggestion_corrects_all_mistakes_and_asks_for_the_reason() {
         assert_eq!(button.line.as_deref(), Some("restart deploy/checkout -n shop -c prod-eu"), "{line}");
         assert!(button.wants_reason && button.label == "Send with a reason", "{line}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_query_without_a_namespace_gets_a_suggestion_that_the_person_may_run() {
+    let rules = r#"rule = [
+    { name = "guests read no logs", action = "query", decide = "refuse",
+      when = '"guests" in actor.groups && action == "logs"' },
+    { name = "oncall reads only the shop", action = "query", decide = "refuse",
+      when = '"oncall" in actor.groups && target.namespace != "shop"' },"#;
+    let config = ROOM.replace("namespace = \"shop\"\n", "");
+    let env = Environment::under(&POLICY.replace("rule = [", rules), "chat_namespace", &config).await;
+    env.is_known().await;
+    for (who, line, right) in [
+        ("bob", "logs checkout", "logs deployment/checkout"),
+        ("bob", "describe deploy/checkout", "describe deploy/checkout"),
+        ("ann", "logs deploy/checkout", "logs deploy/checkout"),
+    ] {
+        let told = env.post(who, line).await.expect("a private answer");
+        assert!(told.contains(&format!("Did you mean `{right} -n shop -c prod-eu`?")), "{told}");
+    }
+    let told = env.post("eve", "logs deploy/checkout").await.expect("a private refusal");
+    assert!(!told.contains("-n shop"), "{told}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -434,6 +434,14 @@ fn a_rollback_does_not_look_like_a_new_release() {
 }
 
 #[test]
+fn a_rollback_says_why_its_risk_is_high() {
+    let mut request = request(ask(), needs(1, false));
+    (request.plan.action, request.plan.risk) = ("rollback".into(), Risk::High);
+    let impact = card(&view(request)).fields.remove(0).1;
+    assert!(impact.contains("high risk (a different version can break the workload)"), "{impact}");
+}
+
+#[test]
 fn an_approver_first_sees_when_why_and_for_whom() {
     let ask = Ask { not_before: Some(at(7200)), ..ask() };
     let card = card(&view(request(ask, needs(1, false))));
@@ -442,13 +450,16 @@ fn an_approver_first_sees_when_why_and_for_whom() {
 }
 
 #[test]
-fn a_recovery_spells_the_namespace_as_it_is() {
+fn titles_separate_alert_names_and_spell_the_namespace_as_it_is() {
     let mut incident: Incident = serde_json::from_value(json!({
         "id": "0190a5a4-0000-7000-8000-00000000beef", "severity": 4, "troubles": 1, "going_on": 0, "names": ["Sick"],
         "group": {"workload": {"cluster": "prod-eu", "namespace": "shop", "workload": {"kind": "Deployment", "name": "checkout"}}},
         "healings": [], "times": {"began": now(), "detected": now(), "recovered": at(60)},
     }))
     .unwrap();
+    incident.names.insert("no database".into());
+    let open = draw::incident(&incident, &Handling::default(), &[], None, &labels());
+    assert_eq!(open.title, "Sick + no database at shop/Deployment checkout");
     incident.end = Some(End::TakenOver { by: "ann".into() });
     let card = draw::recovery(&incident, None, &labels()).unwrap();
     assert_eq!(card.title, "shop/Deployment checkout: recovered after 60 s, taken over by ann");

@@ -211,6 +211,22 @@ fn the_options_context_and_replicas_of_kubectl_are_accepted() {
 }
 
 #[test]
+fn the_dry_runs_of_kubectl_are_accepted_and_other_values_are_refused() {
+    let line = |value: &str| format!("restart deploy/web -n shop -c prod-eu --dry-run={value}");
+    for value in ["client", "server"] {
+        assert!(matches!(typed(&line(value)), Ok(ParsedCommand::Ask(ask)) if ask.dry_run), "{value}");
+    }
+    for value in ["none", "false"] {
+        let answer = wrong(&line(value));
+        assert!(answer.contains("Leave it out to request the change"), "{answer}");
+        assert!(!answer.contains("Example") && !answer.contains("Did you mean"), "{answer}");
+    }
+    let answer = wrong("kubectl rollout restart deploy/web -n shop -c prod-eu --dry-run=client");
+    assert!(answer.contains("`restart deploy/web --dry-run -n shop -c prod-eu`"), "{answer}");
+    assert!(wrong("logs deploy/web --previous=true").contains("--previous takes no value"));
+}
+
+#[test]
 fn habits_from_other_tools_get_advice() {
     for (line, advice) in [
         ("use prod-eu", "Name the cluster and namespace with"),

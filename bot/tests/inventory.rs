@@ -91,4 +91,14 @@ async fn forty_clusters_are_one_fleet_although_some_hang_or_lose_their_credentia
     assert!(begun.elapsed() < Duration::from_secs(8), "no answer waits for a cluster");
     let who: Who = env.app.policy.current().who(&actor("ann")).unwrap();
     assert_eq!(env.app.clusters_for(&who, Timestamp::now()).0.len(), CLUSTERS + 1);
+
+    // In alphabetical order, edge-9 is the last of the 33 clusters that have the ConfigMap.
+    let exists = env.said("ann", "events configmap/settings -n default -c edge-9").await;
+    assert!(exists.starts_with("Public(") && !exists.contains("Did you mean"), "{exists}");
+    let missing = env.said("ann", "describe configmap/settings -n kube-system -c edge-9").await;
+    assert!(missing.contains("/settings -n default -c edge-9`?"), "{missing}");
+    // Petrel cannot read edge-3, so it does not know that the workload is missing there.
+    env.answer("ann", "find deploy/checkout", &["checkout"]).await;
+    let unread = env.said("ann", "restart deploy/checkout -n shop -c edge-3").await;
+    assert!(unread.contains("Nothing was changed") && !unread.contains("Did you mean"), "{unread}");
 }

@@ -222,9 +222,8 @@ async fn a_person_signs_in_a_terminal_which_ends_with_their_session() {
         (cat.csrf().await, app.ledger.session(id, Timestamp::now()).await.unwrap().unwrap());
     cat.post("/sign-out", &[("csrf", &csrf)], "text/html").await;
     // Simulate a terminal whose session began earlier, but is stored only now.
-    let expires = session.expires - jiff::SignedDuration::from_secs(5);
     let late = hex::encode(Sha256::digest("petrel_late"));
-    app.ledger.begin_session(&late, &ledger::Session { expires, ..session }).await.unwrap();
+    app.ledger.begin_session(&late, &session).await.unwrap();
     let call = Request::get("/api/v1/clusters").header("authorization", "Bearer petrel_late");
     assert_eq!(cat.send(call, Body::empty()).await.status(), StatusCode::UNAUTHORIZED);
     let ask = petrel(&["ask", "whoami"]).output().await.unwrap();

@@ -87,7 +87,7 @@ async fn a_stolen_code_is_noticed_links_no_further_identities_and_is_undone_with
     let env = Environment::new("people_thief").await;
     let code = code(&env, "console:bob").await;
     // Eve, who is in the policy file, has read the code and uses it. This makes the code invalid.
-    let eve = types(&env, "console:eve", &format!("people link {code}")).await;
+    let eve = types(&env, "console:eve", &format!("petrel people LINK {code}")).await;
     assert!(eve.contains("You are eve already"), "{eve}");
     assert!(types(&env, NEW, &format!("people link {code}")).await.contains("was not linked"));
 

@@ -26,7 +26,8 @@ fn revision(number: u8, status: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn people_see_a_release_with_its_health_and_without_secrets() {
-    let env = Environment::new("releases").await;
+    let ann = "[[console.person]]\nperson = \"ann\"\ntoken_env = \"ann\"\n";
+    let env = Environment::with("releases", &format!("{ROOM}{ann}")).await;
     for (number, status) in [(1, "superseded"), (2, "deployed")] {
         env.apply(revision(number, status));
     }
@@ -47,6 +48,14 @@ async fn people_see_a_release_with_its_health_and_without_secrets() {
     let card = env.answer("ann", "release checkout -n shop", &["ConfigMap lost"]).await;
     assert!(card.guard.needs.contains(&bot::releases::access("prod-eu", Some("ops"))), "{:?}", card.guard);
     assert!(env.said("ann", "release other").await.contains("There are no releases"));
+
+    // If the cluster refuses the list, Petrel does not know whether there are releases.
+    env.faults().fail_share(1.0, 403);
+    let list = env.said("ann", "releases").await;
+    assert!(list.contains("does not allow this") && !list.contains("There are no releases"), "{list}");
+    let ann = Browser::sign_in(serve::router(env.app.clone()), "ann").await;
+    let page = ann.get("/releases").await.text;
+    assert!(page.contains("prod-eu: ") && !page.contains("No Helm releases"), "{page}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,8 @@
 //! Tests that an incident and the request for its fix share one card.
 
-use crate::environment::{Environment, actor, report};
+use crate::environment::{Environment, ROOM, actor, report};
 use bot::cards::Card;
+use heal::incident::HealingResult;
 use jiff::Timestamp;
 use ledger::testing::eventually;
 use serde_json::json;
@@ -25,7 +26,12 @@ rule = [
 ]
 "#;
 
-const RULE: &str = "rule \"grow\" {\n  on alert \"Sick\"\n  then [ scale(workload, replicas: +1) ]\n}\n";
+const RULE: &str = r#"rule "grow" {
+  on alert "Sick"
+  then [ scale(workload, replicas: +1) ]
+  verify within 5m { alert resolved }
+}
+"#;
 
 async fn shown_to(env: &Environment, name: &str, card: &Card) -> Card {
     let who = env.app.gate.who(&actor(name)).await.unwrap().unwrap();
@@ -81,6 +87,7 @@ async fn the_card_of_an_incident_first_shows_the_proposal_and_finally_what_happe
         (&story.title, story.status.as_deref()),
         (&incident.title, Some("Resolved after takeover by ann"))
     );
+    assert!(story.steps.iter().any(|step| step.text.ends_with(": helped")), "{:?}", story.steps);
     let (_, fix) = story.fields.iter().find(|(label, _)| label == "Fix").expect("the fix");
     assert!(
         fix.starts_with(&card.title) && fix.contains("approved by bob") && fix.ends_with("succeeded"),
@@ -105,4 +112,33 @@ async fn a_denial_outlasts_a_short_end_of_the_problem() {
     env.report_sick("resolved").await;
     eventually("the end", async || read(first).await.end.is_some()).await;
     assert!(read(env.incident().await).await.denied);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_denied_second_step_does_not_count_against_the_rule_and_a_hand_back_ends_the_denial() {
+    let folder = tempfile::tempdir().unwrap();
+    let rule = RULE.replace("+1) ]", "+1), restart(workload) ]");
+    std::fs::write(folder.path().join("a.heal"), rule).unwrap();
+    let config = format!("[heal]\nrules = \"{}\"\n{ROOM}", folder.path().display());
+    let env = Environment::under(POLICY, "second_step_denied", &config).await;
+    env.app.healer.rules.reload().unwrap();
+    let id = env.incident().await;
+    let read = async || env.app.ledger.incident(id).await.unwrap().unwrap();
+    let bob = env.app.gate.who(&actor("bob")).await.unwrap().unwrap();
+    for (action, verdict) in [("scale", "approve"), ("restart", "deny")] {
+        let request = eventually(action, async || {
+            let waiting = env.app.needs(&bob, Timestamp::now()).await.unwrap().approvals;
+            waiting.iter().find(|one| one.plan.action == action).map(|one| one.id).ok_or(waiting)
+        })
+        .await;
+        env.said("bob", &format!("{verdict} {request} --why test")).await;
+    }
+    eventually("the denial", async || read().await.0.denied).await;
+    let (incident, handling) = read().await;
+    assert_eq!(incident.healings[0].result, Some(HealingResult::NotDone));
+    assert!(incident.healings[0].is_partial && handling.rests.is_some());
+    assert!(env.said("ann", "ack").await.contains(&format!("`take {}`: Sick at ", id.short())));
+    env.said("ann", &format!("take {id}")).await;
+    env.said("ann", &format!("take {id} --back")).await;
+    assert_eq!(read().await.1.rests, None);
 }

@@ -47,6 +47,10 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
     let page = ann.get(&format!("/incidents/{id}")).await.text;
     assert!(page.contains("</code>: Sick at shop/Deployment checkout</h1>"), "{page}");
     assert!(page.contains("broken (by deploy-pipeline)</span>") && page.contains("Change: "), "{page}");
+    assert!(page.contains("title=\"Stops automatic fixes"), "{page}");
+    assert!(card.footer.as_ref().is_some_and(|text| text.ends_with("stops automatic fixes")), "{card:?}");
+    let home = ann.get("/").await.text;
+    assert!(home.contains("Petrel has changed nothing yet."), "only the pipeline has: {home}");
 
     env.post("ann", card.buttons[1].line.as_deref().unwrap()).await;
     let wanted = ["shop/checkout:broken", "restart Deployment checkout", "Incident Sick"];

@@ -3,8 +3,8 @@
 //! Every replica reads the same file. Petrel signs the rows that record what people did (votes,
 //! links, incoming messages) and encrypts the parts of a plan that may hold secrets. The file has
 //! one key per line, newest first: the first key signs and encrypts, all keys verify and decrypt.
-//! To rotate, add a line at the top, restart the replicas, and delete the old line once no open
-//! request needs it.
+//! An old key stays in the file as long as the database exists, because its rows would look forged.
+//! docs/OPERATIONS.md says how to add a key, and how to retire a leaked one.
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -208,8 +208,7 @@ mod tests {
 
     #[test]
     fn after_a_rotation_old_rows_still_verify_and_new_rows_use_the_new_key() {
-        let (before, after, done) =
-            (keys(&[OLD]), keys(&[NEW, "# kept until open requests end", OLD]), keys(&[NEW]));
+        let (before, after, done) = (keys(&[OLD]), keys(&[NEW, "# kept for old rows", OLD]), keys(&[NEW]));
         let (signature, encrypted) = (before.sign("vote", &1), before.encrypt("r", b"x"));
         assert!(after.verify("vote", &1, &signature) && after.decrypt("r", &encrypted).is_ok());
         assert!(!done.verify("vote", &1, &signature));

@@ -36,9 +36,13 @@ async fn a_session_ends_with_its_time_or_with_any_sign_out_of_its_person_and_can
     ledger.end_session("cookie", &[actor("ann")], at(60)).await.unwrap();
     let is_ended = async |name, second| ledger.is_ended("other", &actor(name), at(second)).await.unwrap();
     assert!(is_ended("ann", 59).await, "her cookie in another browser");
-    assert!(!is_ended("ann", 60).await && !is_ended("bob", 59).await);
+    assert!(!is_ended("ann", 61).await && !is_ended("bob", 59).await);
     assert_eq!(ledger.session("terminal", at(1)).await.unwrap(), None);
     assert!(ledger.session_groups(&actor("ann"), at(1)).await.unwrap().is_empty());
+    for (id, expires, ends) in [("late terminal", 60, true), ("from a slow replica", 30, false)] {
+        ledger.begin_session(id, &session(expires)).await.unwrap();
+        assert_eq!(ledger.is_ended(id, &actor("ann"), at(expires)).await.unwrap(), ends, "{id}");
+    }
 }
 
 #[tokio::test]

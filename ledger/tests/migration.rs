@@ -8,8 +8,6 @@ use sqlx::{AssertSqlSafe, Executor, PgPool, migrate::Migrator};
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
 const LONG: Duration = Duration::from_secs(600);
-/// Number of earlier versions to test.
-const EARLIER: usize = 12;
 /// The order in which to copy tables, so that foreign keys are valid.
 pub const TABLES: [&str; 16] = [
     "entry",
@@ -79,7 +77,8 @@ async fn a_database_of_an_earlier_version_keeps_every_row() {
     let migrator =
         Migrator::new(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../migrations"))).await.unwrap();
     let versions: Vec<i64> = migrator.iter().map(|migration| migration.version).collect();
-    for from in versions.into_iter().rev().skip(1).take(EARLIER) {
+    let earlier_versions = if std::env::var_os("PETREL_TEST_LONG").is_some() { 12 } else { 5 };
+    for from in versions.into_iter().rev().skip(1).take(earlier_versions) {
         let (ledger, owner_url) = fresh("migration").await;
         fill(&ledger).await;
         ledger.close().await;

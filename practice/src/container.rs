@@ -44,9 +44,10 @@ impl Behaviour {
             Some((word, only)) => named(word).filter(|_| images().any(|image| image == only)),
             None => named(told),
         });
+        let has_wrong_tag = |image: &str| image.ends_with(":nope") || image.ends_with(":no-such-tag");
         if let Some(told) = told {
             told
-        } else if images().any(|image| image.contains("missing") || image.ends_with(":nope")) {
+        } else if images().any(|image| image.contains("missing") || has_wrong_tag(image)) {
             Behaviour::Missing
         } else if images().any(|image| image.contains("crash")) || crashes_on_start(pod) {
             Behaviour::Crash

@@ -1,8 +1,8 @@
 //! Compares two revisions of a Helm release with each other, and with the cluster.
 
 use super::helm_impact::{
-    HelmCommand, Hooked, Objects, changes, check_hooks, check_kinds, differences, hidden_copies, hooked,
-    hooks, impact, is_shown,
+    HelmCommand, Hooked, Objects, changes, check_hooks, check_kinds, check_owners, differences,
+    hidden_copies, hooked, hooks, impact, is_shown, only_new,
 };
 use super::prelude::*;
 use crate::helm::{self, Release};
@@ -42,7 +42,7 @@ pub async fn compare(
 ) -> Result<Comparison> {
     let Transition { asked, old, new, is_server_side, .. } = transition;
     let namespace = release.namespace.as_deref().unwrap_or_default();
-    let (old_objects, new_objects) = manifests(context, namespace, &transition).await?;
+    let (old_objects, new_objects, new_in_templates) = manifests(context, namespace, &transition).await?;
     let mut hooked = hooked(context, namespace, old, new).await?;
     let is_old = |one: &&Hooked<'_>| old.hooks.contains(one.hook);
     let old_hooked: BTreeSet<ObjectRef> =
@@ -54,6 +54,9 @@ pub async fn compare(
         let scope = Scope::of_object(&object.kind, object.namespace.as_deref(), &object.name);
         (context.may_read)(&Access { scope, ..Access::describe(context.target) })
             .map_err(PlanError::Invalid)?;
+    }
+    if matches!(asked, HelmCommand::Install | HelmCommand::Upgrade) {
+        check_owners(context, &new_in_templates).await?;
     }
 
     let copies = Secrets::of([&old.config, &new.config]);
@@ -99,12 +102,13 @@ fn without_copies(error: PlanError, copies: &Secrets) -> PlanError {
     if hidden == text { error } else { PlanError::Invalid(hidden) }
 }
 
-/// Returns the objects in the old and in the new manifests, without hooks.
+/// Returns the objects in the old and in the new manifests, without hooks. The third value lists
+/// the objects that the templates add, without the definitions in `crds/`, which have no owner.
 async fn manifests(
     context: &PlanContext<'_>,
     namespace: &str,
     transition: &Transition<'_>,
-) -> Result<(Objects, Objects)> {
+) -> Result<(Objects, Objects, Vec<ObjectRef>)> {
     let Transition { asked, old, new, reads, .. } = *transition;
     let old_manifest = match asked {
         HelmCommand::Uninstall => helm::removed_by_uninstall(&old.manifest),
@@ -119,8 +123,9 @@ async fn manifests(
         let why = "the chart reads objects of the cluster with `lookup`; only `lookup = true` in its [[chart]] allows that";
         return Err(PlanError::Invalid(why.into()));
     }
+    let new_in_templates = only_new(&old_objects, &new_objects);
     new_objects.extend(helm::objects(context.cluster, namespace, &new.definitions).await?);
-    Ok((old_objects, unique(new_objects)?))
+    Ok((old_objects, unique(new_objects)?, new_in_templates))
 }
 
 /// Fails if the release contains an object twice, because Helm would apply both.

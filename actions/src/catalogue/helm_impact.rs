@@ -132,6 +132,37 @@ pub async fn check_kinds(
     Ok(())
 }
 
+/// Returns the objects that only the new manifests contain.
+pub fn only_new(old: &Objects, new: &[(ObjectRef, Value)]) -> Vec<ObjectRef> {
+    new.iter().map(|(object, _)| object).filter(|object| same(old, object).is_none()).cloned().collect()
+}
+
+/// Fails if an object that an installation or an upgrade adds exists already, and lacks the label
+/// and the annotations of this release. `helm` would refuse it too, but only after the approval.
+pub async fn check_owners(context: &PlanContext<'_>, added: &[ObjectRef]) -> Result<()> {
+    for some in added.chunks(AT_ONCE) {
+        let found = try_join_all(some.iter().map(|object| find(context, object))).await?;
+        for (object, live) in some.iter().zip(found) {
+            if live.is_some_and(|live| !belongs_to(&live, context.target)) {
+                return Err(PlanError::Invalid(format!(
+                    "{} exists already and does not belong to release {}; rename it in the chart, or delete it first",
+                    label(object, context.target.namespace.as_deref()),
+                    context.target.name
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns true if an object has the label and the annotations of [`in_release`].
+fn belongs_to(live: &Value, release: &ledger::Target) -> bool {
+    let (labels, annotations) = (&live["metadata"]["labels"], &live["metadata"]["annotations"]);
+    labels["app.kubernetes.io/managed-by"] == "Helm"
+        && annotations["meta.helm.sh/release-name"].as_str() == Some(release.name.as_str())
+        && annotations["meta.helm.sh/release-namespace"].as_str() == release.namespace.as_deref()
+}
+
 /// Finds objects of hooks that exist already. `old` are the objects of the release's current hooks.
 /// Fails if such an object does not come from a hook.
 /// Helm does not check that, and would overwrite or delete objects of other people.
@@ -390,6 +421,16 @@ mod tests {
         let [old, newer, moved] = [&v1, &v2, &other].map(|one| Objects::from([(one.clone(), json!({}))]));
         assert_eq!(pairs(&old, &newer), [(&v2, Some(&manifest))]);
         assert_eq!(pairs(&old, &moved), [(&v1, Some(&manifest)), (&other, None)]);
+    }
+
+    #[test]
+    fn an_object_belongs_to_a_release_only_with_all_its_marks() {
+        let release = |namespace, name| ledger::Target::new("prod", Some(namespace), "Release", name);
+        let mut object = in_release(&json!({"metadata": {"name": "level"}}), &release("shop", "web"));
+        assert!(belongs_to(&object, &release("shop", "web")));
+        assert!(!belongs_to(&object, &release("shop", "db")) && !belongs_to(&object, &release("pay", "web")));
+        object["metadata"]["labels"] = Value::Null;
+        assert!(!belongs_to(&object, &release("shop", "web")));
     }
 
     #[test]

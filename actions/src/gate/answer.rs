@@ -1,6 +1,6 @@
 //! Stores people's answers to the questions of running requests, such as how to handle a failure.
 
-use super::{Gate, stranger};
+use super::{Gate, stranger, too_long};
 use crate::identity;
 use crate::policy::{Policy, Who};
 use crate::secret::hide_typed;
@@ -24,6 +24,9 @@ impl Gate {
         why: Option<&str>,
         now: Timestamp,
     ) -> Result<Decided, LedgerError> {
+        if let Some(refusal) = too_long(why) {
+            return Ok(Decided::Refused(refusal));
+        }
         let why = why.map(hide_typed);
         let outcome = self.try_answer(request, actor, choice, question, why.clone(), now).await?;
         if let Decided::Refused(refusal) = &outcome {

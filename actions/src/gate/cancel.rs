@@ -1,7 +1,7 @@
 //! Decides who may cancel a request, and cancels it.
 
 use super::stored::with_facts;
-use super::{Gate, stranger};
+use super::{Gate, stranger, too_long};
 use crate::policy::{Policy, Who};
 use crate::secret::hide_typed;
 use crate::{identity, trace};
@@ -21,6 +21,9 @@ impl Gate {
         why: Option<&str>,
         now: Timestamp,
     ) -> Result<Decided, LedgerError> {
+        if let Some(refusal) = too_long(why) {
+            return Ok(Decided::Refused(refusal));
+        }
         let why = why.map(hide_typed);
         let span = trace::part_of(request, debug_span!("cancel"));
         let outcome = self.try_cancel(request, actor, why.as_deref(), now).instrument(span).await?;

@@ -1,6 +1,6 @@
 //! Votes on requests, clicked or typed.
 
-use super::{Gate, start, stranger};
+use super::{Gate, start, stranger, too_long};
 use crate::secret::hide_typed;
 use crate::{identity, trace};
 use jiff::Timestamp;
@@ -28,6 +28,9 @@ impl Gate {
     /// Counts a vote in one transaction, with the request's row locked. If the request is running
     /// and asks for approval of the next steps, the vote answers that question.
     pub async fn vote(&self, ballot: &Ballot, now: Timestamp) -> Result<Decided, LedgerError> {
+        if let Some(refusal) = too_long(ballot.reason.as_deref()).or(too_long(ballot.typed.as_deref())) {
+            return Ok(Decided::Refused(refusal));
+        }
         let span = debug_span!("vote", petrel.verdict = ballot.verdict.as_str());
         let outcome = self.try_vote(ballot, now).instrument(trace::part_of(ballot.request, span)).await?;
         if matches!(outcome, Decided::Refused(Refusal::TooLate { .. }))

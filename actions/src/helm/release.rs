@@ -99,7 +99,8 @@ pub async fn revisions(
     let release = release.map(|name| format!(",name={name}")).unwrap_or_default();
     let secrets = cluster
         .list_metadata("v1", "Secret", namespace, &format!("owner=helm{release}"), MAX_REVISIONS)
-        .await?;
+        .await
+        .map_err(|error| explain_missing_right(error, namespace, cluster.user().is_some()))?;
     let read = |secret: &Value| {
         let label = |name: &str| secret["metadata"]["labels"][name].as_str();
         let at = label("modifiedAt").or(label("createdAt")).and_then(|seconds| seconds.parse().ok());
@@ -114,6 +115,26 @@ pub async fn revisions(
     let mut all: Vec<Revision> = secrets.iter().filter_map(read).collect();
     all.sort_by(|a, b| (&a.namespace, &a.release, b.number).cmp(&(&b.namespace, &b.release, a.number)));
     Ok(all)
+}
+
+/// Replaces the cluster's refusal to list Secrets with a text that says what to do.
+fn explain_missing_right(error: ClusterError, namespace: Option<&str>, impersonates: bool) -> ClusterError {
+    if !matches!(&error, ClusterError::Forbidden { message } if message.starts_with("secrets is forbidden")) {
+        return error;
+    }
+    let (who, advice) = match impersonates {
+        true => ("Your Kubernetes user", "Ask the cluster's administrators for this right."),
+        false => {
+            ("Petrel", "Its default role does not include this right. docs/HELM.md says how to give it.")
+        }
+    };
+    let (place, narrower) = match namespace {
+        Some(namespace) => (format!("the namespace {namespace}"), ""),
+        None => ("all namespaces".to_string(), " To list only one namespace, use `releases -n NAMESPACE`."),
+    };
+    let message =
+        format!("{who} may not list Secrets in {place}, where Helm keeps its releases. {advice}{narrower}");
+    ClusterError::Forbidden { message }
 }
 
 /// Returns the revisions of a release with the digests of their content, the newest first.
@@ -295,6 +316,20 @@ mod tests {
         packed.write_all(text.as_bytes()).unwrap();
         let release = BASE64_STANDARD.encode(BASE64_STANDARD.encode(packed.finish().unwrap()));
         json!({"data": {"release": release}})
+    }
+
+    #[test]
+    fn a_missing_right_for_secrets_says_what_to_do() {
+        let said = |message: &str, namespace: Option<&str>, impersonates: bool| {
+            let error = ClusterError::Forbidden { message: message.into() };
+            explain_missing_right(error, namespace, impersonates).to_string()
+        };
+        let refusal = "secrets is forbidden: User \"petrel\" cannot list resource \"secrets\"";
+        let all = said(refusal, None, false);
+        assert!(all.contains("docs/HELM.md") && all.contains("`releases -n NAMESPACE`"), "{all}");
+        let own = said(refusal, Some("shop"), true);
+        assert!(own.contains("Your Kubernetes user may not list Secrets in the namespace shop"), "{own}");
+        assert!(said("the credentials are wrong", None, false).ends_with("the credentials are wrong"));
     }
 
     #[test]

@@ -17,11 +17,10 @@ pub use target::{Named, WORKLOADS, accept, parse_target};
 pub(crate) use target::{listed, split_target};
 
 pub(crate) use age::{age, duration};
-pub use diff::diff;
-pub use diff::yaml;
 pub(crate) use diff::{
     MAY_RUN, STEP_ANNOTATION, configured, diff_new, diff_removed, diff_with_copies, to_approve,
 };
+pub use diff::{diff, yaml};
 pub(crate) use events::{cluster_event, event_time, event_times, events_about, warnings_about};
 pub(crate) use ledger::Quantity;
 pub(crate) use mask::mask_object;

@@ -20,11 +20,52 @@ use ledger::{
 /// The rule name in refusals for which no rule matched.
 pub const DEFAULT_RULE: &str = "default";
 
+/// The end of the refusal if too few people can approve.
+const ADD_PEOPLE: &str = "Let someone else make the request, or add people to these groups: in the policy \
+                          file, or in the value `people` of the Helm chart.";
+
 impl Policy {
     /// Decides about the change of one object.
     pub(super) fn decide_one(&self, facts: Facts<'_>) -> Explained {
         let mut evaluation = self.evaluation(&facts.asked, Some(facts.plan));
-        Explained { decision: self.judge(&facts, &mut evaluation), trace: evaluation.trace }
+        let decision = self.judge(&facts.asked, Some(facts.plan), &mut evaluation);
+        Explained { decision, trace: evaluation.trace }
+    }
+
+    /// Adds the break-glass command to a refusal for a freeze or for too few approvers, if the
+    /// policy accepts that command. Without a plan, ignores rules that depend on the plan.
+    pub(super) fn offer_break_glass(
+        &self,
+        decision: &mut Decision,
+        asked: RequestFacts<'_>,
+        plan: Option<&MaskedPlan>,
+    ) {
+        let Decision::Refuse { rule, reason } = decision else { return };
+        let ask = asked.ask;
+        let is_blocked = rule.starts_with("freeze ") || reason.ends_with(ADD_PEOPLE);
+        // Break-glass starts at once. Petrel itself and AI agents cannot use it.
+        let is_automatic = is_internal(&ask.actor) || ask.actor.is_agent();
+        if !is_blocked || ask.line.is_empty() || ask.break_glass || asked.is_planned() || is_automatic {
+            return;
+        }
+        let why = if has_why(ask) { ask.why.clone() } else { Some("emergency".to_string()) };
+        let urgent = Ask { break_glass: true, why, ..ask.clone() };
+        let asked = RequestFacts { ask: &urgent, ..asked };
+        let answer = match plan {
+            Some(plan) => self.decide(Facts { asked, plan }).decision,
+            None => self.judge(&asked, None, &mut self.evaluation(&asked, None)),
+        };
+        if !matches!(answer, Decision::Refuse { .. }) {
+            // Repeat the command, because a person who clicked a button has not seen it.
+            let line = ask.line.lines().next().unwrap_or_default();
+            let add_why = if line.contains("--why") { "" } else { " --why \"...\"" };
+            // A person who copies a masked command would write the placeholder to the cluster.
+            let how = match line.contains(crate::secret::HIDDEN) {
+                true => format!("put `{BREAK_GLASS}` before your command, and give a reason with `--why`"),
+                false => format!("type `{BREAK_GLASS} {line}{add_why}`"),
+            };
+            *reason = format!("{reason} If it cannot wait, {how}.");
+        }
     }
 
     /// Returns a refusal if the policy refuses the request with every possible plan.
@@ -35,10 +76,11 @@ impl Policy {
     /// For example, `false && plan.risk == "high"` is false without a plan.
     pub fn refuses_every_plan(&self, asked: RequestFacts<'_>) -> Option<Explained> {
         let mut evaluation = self.evaluation(&asked, None);
-        let decision = match self.refusal_before_rules(&asked, &mut evaluation) {
+        let mut decision = match self.refusal_before_rules(&asked, &mut evaluation) {
             Some(refusal) => refusal,
             None => self.refused_by_rules(&asked, &mut evaluation)?,
         };
+        self.offer_break_glass(&mut decision, asked, None);
         Some(Explained { decision, trace: evaluation.trace })
     }
 
@@ -70,12 +112,16 @@ impl Policy {
         Some(unmatched(asked, asked.ask.with_person.as_deref(), evaluation))
     }
 
-    fn judge(&self, facts: &Facts<'_>, evaluation: &mut Evaluation<'_>) -> Decision {
-        let asked = &facts.asked;
+    fn judge(
+        &self,
+        asked: &RequestFacts<'_>,
+        plan: Option<&MaskedPlan>,
+        evaluation: &mut Evaluation<'_>,
+    ) -> Decision {
         if let Some(refusal) = self.refusal_before_rules(asked, evaluation) {
             return refusal;
         }
-        let with_person = asked.ask.with_person.as_deref().or(facts.plan.blast.with_person.as_deref());
+        let with_person = asked.ask.with_person.as_deref().or_else(|| plan?.blast.with_person.as_deref());
         match self.first_match(key(asked.ask), with_person, evaluation) {
             (None, _) => unmatched(asked, with_person, evaluation),
             (Some(rule), uncertain) => self.strictest(rule, &uncertain, asked, evaluation),
@@ -134,9 +180,7 @@ impl Policy {
             && let Some(in_force) = self.frozen(asked, evaluation)
         {
             let (freeze, end) = (in_force.freeze, in_force.end());
-            let way_out =
-                if freeze.except.contains(BREAK_GLASS) { " If it cannot wait, use break-glass." } else { "" };
-            let reason = format!("Frozen by \"{}\" until {end}.{way_out}", freeze.name);
+            let reason = format!("Frozen by \"{}\" until {end}.", freeze.name);
             return Some(Decision::Refuse { rule: format!("freeze {}", freeze.name), reason });
         }
         self.capped(asked, evaluation)
@@ -366,8 +410,7 @@ impl Policy {
                         format!("only {}", others.join(", "))
                     };
                     let reason = format!(
-                        "Approvals needed: {} from {}. Besides you, {there} can approve. Let someone else make the request, \
-                         or add people to these groups: in the policy file, or in the value `people` of the Helm chart.",
+                        "Approvals needed: {} from {}. Besides you, {there} can approve. {ADD_PEOPLE}",
                         quorum.votes,
                         quorum.groups.join(" or "),
                     );

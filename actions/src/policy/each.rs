@@ -20,7 +20,9 @@ impl Policy {
             explained
         });
         let strictest = decided.reduce(|one, other| self.stricter(one, other));
-        strictest.unwrap_or_else(|| unreachable!("there is at least the request itself"))
+        let mut explained = strictest.unwrap_or_else(|| unreachable!("there is at least the request itself"));
+        self.offer_break_glass(&mut explained.decision, facts.asked, Some(facts.plan));
+        explained
     }
 
     fn stricter(&self, one: Explained, other: Explained) -> Explained {

@@ -11,6 +11,7 @@ use crate::{catalogue, identity, trace, watcher};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, Claim, Ended, Phase, Plan, Request, Step, StepRecord, StepState, UndoWhen};
 use serde_json::Value;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -41,6 +42,9 @@ pub(super) struct Attempt<'a> {
     pub records: Vec<StepRecord>,
     /// True after the undo steps have begun.
     pub is_undoing: bool,
+    /// True if the cluster did not answer before verification gave up. The undo then does not wait
+    /// for the cluster, so a change that may be good stays.
+    pub has_lost_cluster: AtomicBool,
 }
 
 /// The outcome of a step. All except `Moved` and `Cancelled` are stored.
@@ -93,7 +97,9 @@ pub(super) async fn execute(runner: &Runner, hold: &RunLease, claim: &Claim) -> 
         }
         Ok(cluster) => {
             let records = claim.steps.clone();
-            let mut attempt = Attempt { runner, hold, claim, cluster, records, is_undoing: false };
+            let has_lost_cluster = AtomicBool::new(false);
+            let mut attempt =
+                Attempt { runner, hold, claim, cluster, records, is_undoing: false, has_lost_cluster };
             match attempt.execute().await {
                 Ok(ended) => ended,
                 Err(exit) => return exit,
@@ -296,12 +302,14 @@ impl<'a> Attempt<'a> {
     pub async fn read(&self, step: &Step) -> Result<ObjectState> {
         let Some(object) = step.object() else { return Ok(ObjectState::Missing) };
         let (began, mut pace, mut has_waited) = (Instant::now(), pace(), false);
+        let is_lost = self.is_undoing && self.has_lost_cluster.load(Relaxed);
+        let patience = if is_lost { Duration::ZERO } else { self.patience() };
         let state = loop {
             self.hold.go_on()?;
             match self.cluster.get(object).await {
                 Ok(seen) => break ObjectState::Object(seen),
                 Err(ClusterError::NotFound { .. }) => break ObjectState::Missing,
-                Err(error) if self.may_retry(&error, began) && began.elapsed() < self.patience() => {
+                Err(error) if self.may_retry(&error, began) && began.elapsed() < patience => {
                     if std::mem::replace(&mut has_waited, true) {
                         tracing::debug!(%error, "still waiting for the cluster");
                     } else if self.must_undo() {
@@ -314,6 +322,9 @@ impl<'a> Attempt<'a> {
                 Err(error) => break ObjectState::Unreadable(error.to_string()),
             }
         };
+        if !matches!(state, ObjectState::Unreadable(_)) {
+            self.has_lost_cluster.store(false, Relaxed);
+        }
         if has_waited && self.must_undo() {
             self.show_progress("").await?;
         }
@@ -321,6 +332,7 @@ impl<'a> Attempt<'a> {
     }
 
     /// Says in the log and on the card that an undo failed, and that Petrel tries again.
+    /// Cards and [`ledger::Gauges`] recognise the first words of the line.
     pub async fn report_late_undo(&self, error: &ClusterError) -> Result<()> {
         tracing::warn!(%error, "cannot undo a change yet; trying again");
         self.show_progress(&format!("Not undone yet. Trying again: {error}")).await

@@ -7,12 +7,13 @@ use super::progress::RolloutProgress;
 use super::{condition, live, pods, progress};
 use crate::cluster::{Cluster, ClusterError};
 use crate::objects::{Selector, pods_of};
-use crate::runner::attempt::Attempt;
+use crate::runner::attempt::{Attempt, is_transient};
 use crate::runner::hold::{Pace, Result};
 use crate::{evidence, trace};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Condition, ObjectRef};
 use serde_json::Value;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -41,6 +42,7 @@ impl Attempt<'_> {
 
     /// Checks the conditions at least once, until they hold or fail, or `until` has passed.
     /// Whenever a rollout makes progress, `until` is extended, so only a stuck rollout fails.
+    /// If the cluster does not answer at `until`, waits for it, so that a good change stays.
     /// `may_cancel` allows people to cancel the run.
     pub async fn watch(
         &self,
@@ -53,6 +55,9 @@ impl Attempt<'_> {
         let mut watched = VerifyState::default();
         let (mut shown, mut shown_at) = ((String::new(), until), began);
         let (mut warnings, mut ask_at) = (Vec::new(), PODS_EVERY);
+        // Temporary changes and drills do not wait, because their undo must begin on time (G6).
+        let may_wait = !self.is_undoing && !self.is_temporary() && self.plan().fault().is_none();
+        let mut give_up: Option<Instant> = None;
         loop {
             self.hold.go_on()?;
             if may_cancel && let Some(by) = self.hold.cancelled() {
@@ -67,13 +72,21 @@ impl Attempt<'_> {
             let now = Timestamp::now();
             until = watched.deadline(until, self.last_change(), self.verified_within(), now);
             let left = now.duration_until(until);
+            give_up = give_up.filter(|_| !left.is_positive());
             let (line, failed) = match (found, left.is_positive()) {
                 (Holding::Holds, _) => return Ok(VerifyOutcome::Holds),
                 (Holding::Fails(why), _) if watched.has_lost_job => return Ok(VerifyOutcome::Unknown(why)),
                 (Holding::Fails(why), _) => (format!("verification failed: {why}"), true),
                 (Holding::Waiting(why), false) => (format!("verification failed, time is up: {why}"), true),
                 (Holding::Inconclusive(why), false) => {
-                    (format!("verification was inconclusive, time is up: {why}"), true)
+                    let is_outage = may_wait && watched.has_no_answer;
+                    if is_outage && Instant::now() < *give_up.get_or_insert(Instant::now() + self.patience())
+                    {
+                        (format!("Not verified yet. Trying again: {why}"), false)
+                    } else {
+                        self.has_lost_cluster.store(is_outage, Relaxed);
+                        (format!("verification was inconclusive, time is up: {why}"), true)
+                    }
                 }
                 (Holding::Waiting(line) | Holding::Inconclusive(line), true) => (line, false),
             };
@@ -97,7 +110,7 @@ impl Attempt<'_> {
                 self.hold.write(|| ledger.progress(fence, &news.0, until)).await?;
                 (shown, shown_at) = (news, Instant::now());
             }
-            let left = Duration::try_from(left).unwrap_or(Duration::ZERO);
+            let left = Duration::try_from(left).unwrap_or(Duration::MAX);
             self.hold.pause(pace.next().min(left)).await?;
         }
     }
@@ -120,6 +133,7 @@ impl Attempt<'_> {
     async fn look(&self, conditions: &[Condition], watched: &mut VerifyState, elapsed: Duration) -> Holding {
         let mut read: Vec<(&ObjectRef, Result<Option<Value>, String>)> = Vec::new();
         let mut worst = Holding::Holds;
+        watched.has_no_answer = false;
         // List the pods only from time to time. During a rollout, only lasting problems matter.
         let is_due = elapsed >= watched.listed + PODS_EVERY;
         for condition in conditions {
@@ -131,7 +145,10 @@ impl Attempt<'_> {
                 let seen = match self.cluster.get(object).await {
                     Ok(seen) => Ok(Some(seen)),
                     Err(ClusterError::NotFound { .. }) => Ok(None),
-                    Err(error) => Err(error.to_string()),
+                    Err(error) => {
+                        watched.has_no_answer |= is_transient(&error);
+                        Err(error.to_string())
+                    }
                 };
                 read.push((object, seen));
             }
@@ -177,9 +194,7 @@ impl Attempt<'_> {
             if let Some((_, Ok(Some(workload)))) = read.iter().find(|(known, _)| *known == object)
                 && condition::look(condition, Some(workload), None) == Holding::Holds
             {
-                let found =
-                    crash_loops(&self.cluster, object, workload, &mut watched.sightings, stable_for, elapsed)
-                        .await;
+                let found = crash_loops(&self.cluster, object, workload, watched, stable_for, elapsed).await;
                 worst = worst.worse(found);
             }
         }
@@ -189,6 +204,7 @@ impl Attempt<'_> {
 
 /// The state that verification keeps between two checks.
 #[derive(Default)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct VerifyState {
     sightings: Sightings,
     progress: RolloutProgress,
@@ -198,6 +214,8 @@ struct VerifyState {
     has_fault: bool,
     /// True if a Job was deleted before Petrel read its result.
     has_lost_job: bool,
+    /// True if the cluster did not answer a call of the last check.
+    has_no_answer: bool,
     /// The tool that has overwritten the change.
     reverted_by: Option<&'static str>,
     /// When the pods were last listed, since the start of verification.
@@ -227,13 +245,16 @@ async fn crash_loops(
     cluster: &Cluster,
     object: &ObjectRef,
     workload: &Value,
-    sightings: &mut Sightings,
+    watched: &mut VerifyState,
     stable_for: Option<Duration>,
     elapsed: Duration,
 ) -> Holding {
     let listed = match pods_of(cluster, object, workload).await {
         Ok(listed) => listed,
-        Err(error) => return Holding::Inconclusive(format!("its pods cannot be listed: {error}")),
+        Err(error) => {
+            watched.has_no_answer |= is_transient(&error);
+            return Holding::Inconclusive(format!("its pods cannot be listed: {error}"));
+        }
     };
     if stable_for.is_none() && !listed.iter().any(pods::in_trouble) {
         return Holding::Holds;
@@ -247,13 +268,17 @@ async fn crash_loops(
     };
     match sets {
         Ok(sets) => {
+            let sightings = &mut watched.sightings;
             let newest = pods::of_newest_revision(&object.kind, workload, &listed, &sets);
             let crashes = pods::not_crash_looping(&newest, sightings, elapsed);
             let now = (Timestamp::now(), elapsed);
             crashes
                 .worse(stable_for.map_or(Holding::Holds, |time| pods::stable(&newest, sightings, time, now)))
         }
-        Err(error) => Holding::Inconclusive(format!("its replica sets cannot be listed: {error}")),
+        Err(error) => {
+            watched.has_no_answer |= is_transient(&error);
+            Holding::Inconclusive(format!("its replica sets cannot be listed: {error}"))
+        }
     }
 }
 

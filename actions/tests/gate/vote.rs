@@ -2,7 +2,7 @@
 
 use super::environment::{Environment, RULES, ask, ballot};
 use actions::gate::{Ballot, Submitted};
-use ledger::{Ask, Refusal, Related, RequestId, RequestState, Session, Verdict};
+use ledger::{Ask, Decided, Refusal, Related, RequestId, RequestState, RunChoice, Session, Verdict};
 use serde_json::json;
 
 #[tokio::test]
@@ -36,6 +36,21 @@ async fn votes_of_unknown_people_other_groups_and_machines_are_refused_and_recor
     assert_eq!(env.gate.ledger.record_strangers(later).await.unwrap(), 1);
     let refused = env.entries().await.into_iter().filter(|(kind, _)| kind == "vote.refused").count();
     assert_eq!(refused, 5);
+}
+
+#[tokio::test]
+async fn a_long_reason_or_confirmation_is_refused_and_not_stored() {
+    let env = Environment::new("long_reason", RULES).await;
+    let request = env.awaiting().await;
+    let (vote, long) = (ballot(&request, "console:ann", Verdict::Approve), Some("x".repeat(4_001)));
+    let entries = env.entries().await.len();
+    let refusal = env.vote(&Ballot { reason: long.clone(), ..vote.clone() }).await.unwrap_err();
+    assert!(refusal.to_string().contains("at most 4000 characters"), "{refusal}");
+    assert_eq!(env.vote(&Ballot { typed: long.clone(), ..vote.clone() }).await.unwrap_err(), refusal);
+    assert_eq!(env.cancel(request.id, "console:ann", long.as_deref()).await.unwrap_err(), refusal);
+    let answer = env.gate.answer(request.id, &vote.actor, RunChoice::Skip, None, long.as_deref(), env.now);
+    assert!(matches!(answer.await.unwrap(), Decided::Refused(same) if same == refusal));
+    assert_eq!(env.entries().await.len(), entries);
 }
 
 #[tokio::test]

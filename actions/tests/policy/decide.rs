@@ -330,6 +330,55 @@ fn a_request_that_nobody_could_approve_is_refused() {
 }
 
 #[test]
+fn a_refusal_names_break_glass_only_if_the_policy_accepts_it() {
+    let policy = policy(
+        r#"
+        [[freeze]]
+        name = "noon"
+        from = "0 0 12 * * *"
+        lasts = "1h"
+        except = ["break-glass"]
+
+        [[freeze]]
+        name = "evening"
+        from = "0 0 20 * * *"
+        lasts = "1h"
+
+        [[rule]]
+        name = "two"
+        action = "*"
+        decide = "approve"
+        votes = 2
+        from = ["sre"]
+
+        [[rule]]
+        name = "on call"
+        action = "break-glass"
+        when = '"oncall" in actor.groups && action == "restart"'
+        decide = "allow"
+        "#,
+    );
+    let (noon, evening) = ("2026-11-18T12:10:00Z", "2026-11-18T20:10:00Z");
+    let (ann, bob) = (Case::new("console:ann", "restart"), Case::new("console:bob", "restart"));
+    for (case, is_named) in [
+        (ann.clone(), true),
+        (ann.clone().at(noon), true),
+        (ann.clone().at(evening), false),
+        (ann.starts("2026-11-19T02:00:00Z"), false),
+        (Case::new("console:ann", "scale"), false),
+        (bob.clone(), false),
+        (bob.at(noon), false),
+    ] {
+        for explained in [case.refused_with_every_plan(&policy).unwrap(), case.explained(&policy)] {
+            let Decision::Refuse { reason, .. } = explained.decision else { panic!("{explained:?}") };
+            assert_eq!(reason.contains("break-glass"), is_named, "{reason}");
+            let command = "type `break-glass restart deploy/checkout --why \"...\"`.";
+            assert_eq!(reason.ends_with(command), is_named, "{reason}");
+        }
+    }
+}
+
+#[test]
 fn a_plan_that_needs_a_person_is_not_allowed_without_approval() {
     let allow = "[[rule]]\nname = \"all\"\naction = \"*\"\nwhen = 'plan.pods >= 0'\ndecide = \"allow\"\n";
     let approve =

@@ -1,6 +1,6 @@
 //! Tests that a Helm chart harms nobody else, and reveals no secret values.
 
-use super::environment::{CLUSTER, Environment, NAMESPACE};
+use super::environment::{CLUSTER, Environment, NAMESPACE, broken_webhook};
 use super::release::{Helm, LEVEL, WORKLOAD, source};
 use actions::gate::Submitted;
 use actions::helm::{Settings, configure};
@@ -85,6 +85,15 @@ async fn a_chart_cannot_hide_an_object_by_the_spelling_of_its_kind() {
     let chart = helm.upload("1.0.0", &hook("before-hook-creation").replace("ConfigMap", "configmap")).await;
     let refused = helm.env.refused(&format!("helm-install web {chart}")).await;
     assert!(refused.contains("has no kind configmap"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_chart_with_an_object_of_somebody_else_has_no_plan() {
+    let Some(helm) = Helm::new("charts_owner").await else { return };
+    create_level(&helm.env, json!({}));
+    let chart = helm.upload("1.0.0", LEVEL).await;
+    let refused = helm.env.refused(&format!("helm-install web {chart}")).await;
+    assert!(refused.contains("level exists already and does not belong to release web"), "{refused}");
 }
 
 #[tokio::test]
@@ -327,14 +336,14 @@ async fn one_person_cannot_block_the_charts_of_others() {
 #[tokio::test]
 async fn people_learn_that_definitions_may_remain_after_a_failed_installation() {
     let Some(helm) = Helm::new("charts_remains").await else { return };
-    // Helm refuses to change this object, but only after it has created the definitions.
-    create_level(&helm.env, Value::Null);
     let chart = helm.upload("1.0.0", LEVEL).await;
     let id = helm.env.ask(&format!("helm-install web {chart}")).await;
+    // Helm creates the definitions, and then cannot store the release.
+    helm.env.practice.apply(broken_webhook("CREATE", "secrets"));
     let _runner = helm.env.runner("w1").await;
     let note = helm.env.ends(id, RequestState::RolledBack).await;
     assert!(note.contains("CustomResourceDefinitions of the chart may remain"), "{note}");
     let definition = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
     assert!(helm.env.practice.get(definition.0, definition.1, None, "shops.example.org").is_some());
-    assert_eq!(level(&helm.env), Some("by hand".into()));
+    assert_eq!(level(&helm.env), None);
 }

@@ -361,9 +361,12 @@ async fn a_temporary_change_outlasts_a_brief_refusal_and_calls_people_after_a_lo
         env.practice.faults().fail_next(refusals, 403);
         env.cancel(id).await;
         if end == RequestState::Unknown {
-            let says_so =
-                async || env.view(id).await.run?.progress.filter(|line| line.starts_with("Not undone yet"));
-            eventually("the progress line", says_so).await;
+            let says_so = async || {
+                let is_counted = env.ledger.gauges().await.unwrap().overdue_undos == 1;
+                let progress = env.view(id).await.run?.progress;
+                progress.filter(|line| is_counted && line.starts_with("Not undone yet"))
+            };
+            eventually("the progress line and the gauge", says_so).await;
         }
         let (state, note) = env.end(id).await;
         assert_eq!((state, env.replicas("checkout")), (end, replicas), "{note}");

@@ -2,6 +2,7 @@
 
 use super::environment::{CLUSTER, Environment, NAMESPACE, deployment, eventually};
 use actions::cluster::ClusterConfig;
+use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, Patch, PatchParams};
 use ledger::{Condition, ObjectRef, RequestState, StepState};
@@ -218,6 +219,32 @@ async fn verification_without_data_is_not_a_success() {
     let _runner = env.runner("w1").await;
     let note = env.ends(id, RequestState::RolledBack).await;
     assert!(note.contains("inconclusive") && note.contains("does not allow"), "{note}");
+}
+
+#[tokio::test]
+async fn a_good_change_stays_if_the_cluster_answers_again_after_the_deadline() {
+    let env = Environment::new("runner_late_answer").await;
+    env.deployment("checkout", 2).await;
+    let mut parts = env.parts();
+    parts.stable_for = Duration::from_secs(40);
+    let first = parts.runner("w1", Duration::from_secs(5)).await;
+    let id = env.ask("set-image deploy/checkout app=shop/app:2").await;
+    env.until(id, &[RequestState::Verifying]).await;
+    first.stop().await;
+    env.practice.settled().await;
+    // Move the deadline to now, instead of waiting for it.
+    let claims = env.ledger.claim_runs("test", Duration::from_secs(60), 1, Timestamp::now()).await.unwrap();
+    env.ledger.progress(&claims[0].fence, "", Timestamp::now()).await.unwrap();
+    env.ledger.release_run(&claims[0].fence).await.unwrap();
+    env.practice.faults().fail_share(1.0, 503);
+    let _second = env.runner("w2").await;
+    eventually("the card to say that Petrel waits", || async {
+        env.view(id).await.run?.progress.filter(|line| line.starts_with("Not verified yet"))
+    })
+    .await;
+    env.practice.faults().clear();
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(env.image("checkout"), "shop/app:2");
 }
 
 #[tokio::test]

@@ -40,7 +40,7 @@ fn show(text: &str, hidden: impl Fn(char) -> bool) -> Cow<'_, str> {
 /// separators; tags; and letters without a glyph.
 fn is_deceptive(c: char) -> bool {
     match c {
-        '\n' | '\t' => false,
+        ' '..='~' | '\n' | '\t' => false,
         c if c.is_control() => true,
         '\u{ad}'
         | '\u{34f}'

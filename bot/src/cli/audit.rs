@@ -142,6 +142,9 @@ fn report(found: &AuditResult, checkpoints: &[Checkpoint], keyed: bool) {
         "{}: somebody changed the database. Do not modify the database. Compare it with a backup.",
         count(usize::try_from(found.faults_total).unwrap_or(usize::MAX), "problem")
     );
+    println!(
+        "Rows also look unsigned if the key file lacks an old key. Put it back, or follow \"Retire a leaked key\" in docs/OPERATIONS.md."
+    );
 }
 
 fn count(n: usize, one: &str) -> String {

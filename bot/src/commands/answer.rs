@@ -8,7 +8,7 @@ use super::{
     },
     incidents, inspect,
     line::{access_of, ask_from_person, command_in, context, not_here},
-    nearest::{is_missing, locate, suggest, with_reasons},
+    nearest::{is_missing, locate, suggest, suggest_namespace, with_reasons},
     objectives, on_call, patterns, people, pull_request, releases,
     reply::{Caller, CommandResult, Reply, Stop},
     requests, stats, timeline, versions, volumes, waiting, why,
@@ -89,11 +89,15 @@ async fn answer(
     now: Timestamp,
 ) -> Result<Reply, LedgerError> {
     let text = command_in(text, place);
-    if let Some(code) = people::typed_code(text)
+    let code = people::typed_code(text);
+    if let Some(code) = code
         && app.gate.who(actor).await?.is_none()
     {
         return people::redeem(app, actor, code).await;
     }
+    // Correct the spelling, so that a mistyped command also invalidates its code.
+    let corrected = code.map(|code| format!("people link {code}"));
+    let text = corrected.as_deref().unwrap_or(text);
     // Log and store the command without its attached file, which only the parser needs.
     let (line, file) = attached(text);
     let Some(who) = app.gate.admit(actor, place, line, now).await? else {
@@ -107,6 +111,9 @@ async fn answer(
         // Do not offer the corrected command as a button, because a button cannot send the file.
         Err(card) if file.is_some() => return Ok(Reply::PrivateError(card)),
         Err(card) => {
+            if let Some(text) = waiting::with_ids(app, &caller, line).await? {
+                return Ok(Reply::private_error(Card { text: Some(text), ..*card }));
+            }
             let card = locate(app, &caller.who, line, *card, &context, now).await;
             return Ok(Reply::private_error(with_reasons(app, &caller, card)));
         }
@@ -233,6 +240,8 @@ async fn submit_change(
             }))
         }
         Submitted::NoPlan(why) | Submitted::Nothing(why) => {
+            // After other errors, such as a timeout, the target may be right.
+            let is_not_found = why.contains("does not exist") || why.starts_with("there is no release");
             let mut card = no_plan(app, &target, &canonical, why);
             // In a room, the guard must not hide the reason from the caller. A reply without a room
             // may be public: only the caller gets it, and the API then answers 422 instead of 400.
@@ -247,7 +256,7 @@ async fn submit_change(
             if has_file {
                 return Ok(Reply::private_error(card));
             }
-            if has_secret {
+            if has_secret || !is_not_found {
                 return Ok(reply(card));
             }
             let suggested = suggest(app, &caller.who, &canonical, &card, caller.now).await;
@@ -283,7 +292,10 @@ async fn query(app: &App, caller: &Caller, line: QueryLine) -> Result<Reply, Led
     let access = access_of(&line);
     if let Err(refusal) = app.may_query(&caller.who, &access, caller.now) {
         record(app, caller, "query.refused", &canonical, started).await?;
-        return Ok(Reply::Refused(refusal));
+        // A person who may not read all namespaces may still read the one with the object.
+        let card = Card::titled(Tone::Bad, "which namespace? Add -n NAMESPACE");
+        let suggested = suggest_namespace(app, &caller.who, &canonical, &card, caller.now).await;
+        return Ok(suggested.map_or(Reply::Refused(refusal), Reply::private_error));
     }
     let badge = draw::badge(&line.cluster, &app.labels(&line.cluster));
     let mut guard = Guard::from(access.clone());

@@ -174,7 +174,11 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
     }
     let clusters = app.clusters_for(&caller.who, caller.now);
     let ask = match parse(&restore(drift), &context(app, None, &clusters)) {
-        Ok(ParsedCommand::Ask(line)) => ask_from_machine(&caller.actor, caller.key.clone(), line),
+        // Leave out the command. Otherwise a refusal would suggest `break-glass restore`, which does
+        // the opposite.
+        Ok(ParsedCommand::Ask(line)) => {
+            ledger::Ask { line: String::new(), ..ask_from_machine(&caller.actor, caller.key.clone(), line) }
+        }
         Ok(_) => return Ok(Reply::private_error(command_help(Some("drift-accept")))),
         Err(card) => return Ok(Reply::PrivateError(card)),
     };

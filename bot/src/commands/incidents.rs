@@ -51,7 +51,6 @@ fn row(
     awaiting: &[RequestId],
     silences: &[Silence],
 ) -> Vec<String> {
-    let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
     let state = match (&incident.end, incident.attended_by(), &handling.course) {
         (Some(end), ..) => draw::incident_end(end),
         (_, Some(by), _) => format!("taken over by {by}"),
@@ -68,7 +67,7 @@ fn row(
         incident.severity.to_string(),
         incident.group.cluster().unwrap_or("?").to_string(),
         incident.group.place(),
-        names.join(", "),
+        incident.alert_names(),
         state,
     ]
 }

@@ -6,7 +6,7 @@ use super::grammar::{
     self, BREAK_GLASS, CLUSTER, CompletionNames, ParseContext, ParsedCommand, join, parse, send_instead,
     with_option,
 };
-use super::line::ask_from_person;
+use super::line::{access_of, ask_from_person};
 use super::names::kinds;
 use super::reply::Caller;
 use crate::app::App;
@@ -75,15 +75,30 @@ pub fn with_reasons(app: &App, caller: &Caller, mut card: Card) -> Card {
 /// the resulting card, because it can contain names that are hidden from others. Returns `None` if
 /// there is nothing to suggest.
 pub async fn suggest(app: &App, who: &Who, line: &str, card: &Card, now: Timestamp) -> Option<Card> {
+    if let Some(card) = suggest_namespace(app, who, line, card, now).await {
+        return Some(card);
+    }
     let clusters = app.clusters_for(who, now);
     let context = ParseContext { clusters: &clusters.0, hidden: &clusters.1, ..ParseContext::default() };
-    let mut lines = match grammar::object(line) {
-        Some((Some(kind), name)) => about(app, who, line, of_kind(Some(kind), name), &context, now).await,
-        _ => Vec::new(),
-    };
-    // The command already names an existing object, so something else is wrong.
-    if lines.iter().any(|known| known == line) {
-        return None;
+    let mut lines = Vec::new();
+    if let Some((Some(kind), name)) = grammar::object(line) {
+        let anywhere = of_kind(Some(kind), name);
+        let in_cluster = InventoryFilter {
+            clusters: option(line, "-c", "--cluster").into_iter().map(String::from).collect(),
+            ..anywhere.clone()
+        };
+        let namespace = option(line, "-n", "--namespace").map(String::from);
+        let typed = InventoryFilter { namespace, ..in_cluster.clone() };
+        // If the command names an existing object, something else is wrong.
+        if !app.objects_for(who, typed, now).await.ok()?.is_empty() {
+            return None;
+        }
+        // Search the typed cluster first, because many clusters can have an object of this name.
+        for objects in [in_cluster, anywhere] {
+            if lines.is_empty() {
+                lines = about(app, who, line, objects, &context, now).await;
+            }
+        }
     }
     if lines.is_empty() {
         lines = similar(app, who, line, &context, now).await;
@@ -92,6 +107,35 @@ pub async fn suggest(app: &App, who: &Who, line: &str, card: &Card, now: Timesta
         let names = completion::names(app, who, line, &context, now).await;
         lines.extend(corrected(line, &names));
     }
+    with_lines(card, lines)
+}
+
+/// Suggests namespaces for a query that names an object but no namespace. Suggests only objects
+/// that `who` may see, and only queries that `who` may run. Only `who` may see the resulting card.
+pub async fn suggest_namespace(
+    app: &App,
+    who: &Who,
+    line: &str,
+    card: &Card,
+    now: Timestamp,
+) -> Option<Card> {
+    let clusters = app.clusters_for(who, now);
+    let context = ParseContext { clusters: &clusters.0, hidden: &clusters.1, ..ParseContext::default() };
+    let cluster = match parse(line, &context) {
+        Ok(ParsedCommand::Query(query)) if query.namespace.is_none() => query.cluster,
+        _ => return None,
+    };
+    // In `get pods`, the word after the command is a kind and not a name.
+    let (kind, name) =
+        grammar::object(line).filter(|(kind, name)| kind.is_some() || by_word(name).is_none())?;
+    let objects = InventoryFilter { clusters: vec![cluster], ..of_kind(kind, name) };
+    let mut lines = about(app, who, line, objects, &context, now).await;
+    lines.retain(|other| match parse(other, &context) {
+        Ok(ParsedCommand::Query(query)) => {
+            query.namespace.is_some() && app.may_query(who, &access_of(&query), now).is_ok()
+        }
+        _ => false,
+    });
     with_lines(card, lines)
 }
 
@@ -275,6 +319,11 @@ fn corrected(line: &str, names: &CompletionNames) -> Option<String> {
             (at, format!("{word}/{near}"))
         }
     };
+    // A command about one object fails without the object's namespace.
+    let kind = right.split_once('/').and_then(|(kind, _)| by_word(kind));
+    if kind.is_some_and(|kind| kind.namespaced) && words.iter().any(|word| word == "-A") {
+        return None;
+    }
     words[at] = right;
     Some(join(&words))
 }
@@ -312,6 +361,7 @@ mod tests {
             ("get pods -n shopp -c eu", Some("get pods -n shop -c eu")),
             ("get pds -n shop -c eu", Some("get pods -n shop -c eu")),
             ("logs cart -n shop -c eu", Some("logs deploy/cart -n shop -c eu")),
+            ("logs cart -A -c eu", None),
             ("restart deploy/checkout -n shop -c eu", None),
             ("restart deploy/zebra -n shop -c eu", None),
             ("get pods -n elsewhere", None),

@@ -57,9 +57,11 @@ pub async fn people(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult
 }
 
 /// Returns the code in `people link <CODE>`, the only command that Petrel accepts from unknown
-/// people. Accepts capital letters and further words, as phones and people add them.
+/// people. Accepts capital letters, `petrel` in front and further words, as phones and people add
+/// them. Otherwise a code that others have read in a room would stay valid.
 pub fn typed_code(text: &str) -> Option<&str> {
-    match text.split_whitespace().collect::<Vec<_>>().as_slice() {
+    let is_name = |word: &&str| word.trim_start_matches(['/', '@']).eq_ignore_ascii_case("petrel");
+    match text.split_whitespace().skip_while(is_name).collect::<Vec<_>>().as_slice() {
         [people, link, code, ..] if format!("{people} {link}").eq_ignore_ascii_case("people link") => {
             Some(code)
         }
@@ -330,6 +332,9 @@ mod tests {
         assert_eq!(without_code("`people link ABCD`"), "people link (code)");
         assert_eq!(typed_code(" people  link ABCD "), Some("ABCD"));
         assert_eq!(typed_code("People link ABCD thanks"), Some("ABCD"));
+        for text in ["petrel people link ABCD", "/petrel people LINK ABCD", "@Petrel people link\nABCD"] {
+            assert_eq!(typed_code(text), Some("ABCD"), "{text}");
+        }
         assert!(!without_code(" people  link ABCD ").contains("ABCD"));
         for other in ["people link", "people unlink x", "restart people link"] {
             assert_eq!((typed_code(other), without_code(other)), (None, other));

@@ -30,7 +30,7 @@ fn asked(line: &OwnLine) -> ReleaseFilter<'_> {
 
 fn all(title: &str, releases: Releases) -> Card {
     let Releases { found, guard, troubles } = releases;
-    let none = found.is_empty().then(|| {
+    let none = (found.is_empty() && troubles.is_empty()).then(|| {
         "There are no releases that you may see. If you may not read all namespaces, add `-n NAMESPACE`."
             .to_string()
     });

@@ -6,9 +6,12 @@ use crate::access::needs::Needs;
 use crate::app::App;
 use crate::cards::{Card, Table, Tone, draw};
 use heal::incident::Incident;
-use ledger::{Request, RequestFilter, RequestState};
+use ledger::{IncidentFilter, LedgerError, Request, RequestFilter, RequestState};
 
 const MAX_REQUESTS: u32 = 50;
+const MAX_INCIDENTS: u32 = 50;
+/// Maximum number of commands to suggest for a command without its id.
+const MAX_SUGGESTIONS: usize = 3;
 
 pub async fn list(app: &App, caller: &Caller) -> CommandResult {
     let needs = app.needs(&caller.who, caller.now).await?;
@@ -23,6 +26,37 @@ pub async fn list(app: &App, caller: &Caller) -> CommandResult {
         |id| needs.questions.iter().chain(&needs.expiring).any(|request: &Request| request.id == id);
     mine.retain(|own| !is_listed(own.id));
     Ok(Reply::private(card(&needs, &mine)))
+}
+
+/// Returns the complete commands for a bare `approve`, `deny` or `take`, if only a few are
+/// possible. Only the caller may see the text. It has no buttons, because nobody should decide
+/// with one click and without the plan.
+pub async fn with_ids(app: &App, caller: &Caller, typed: &str) -> Result<Option<String>, LedgerError> {
+    let lines: Vec<String> = match typed.trim().trim_start_matches('/').to_ascii_lowercase().as_str() {
+        command @ ("approve" | "deny" | "reject") => {
+            let (command, why) =
+                if command == "approve" { (command, "") } else { ("deny", " --why \"...\"") };
+            let approvals = app.needs(&caller.who, caller.now).await?.approvals;
+            let line = |Request { id, plan, .. }: &Request| {
+                format!("`{command} {}{why}`: {} on {}", id.short(), plan.summary, plan.target.cluster)
+            };
+            approvals.iter().map(line).collect()
+        }
+        "take" | "ack" | "acknowledge" => {
+            let filter = IncidentFilter { open: true, limit: MAX_INCIDENTS, ..IncidentFilter::default() };
+            let open = app.incidents_for(&caller.who, filter, caller.now).await?;
+            let free = open.iter().map(|(incident, _)| incident).filter(|one| one.attended_by().is_none());
+            let line = |incident: &Incident| {
+                let cluster = incident.group.cluster().map(|name| format!(" on {name}")).unwrap_or_default();
+                let (id, place) = (incident.id.short(), incident.group.place());
+                format!("`take {id}`: {} at {place}{cluster}", incident.alert_names())
+            };
+            free.map(line).collect()
+        }
+        _ => return Ok(None),
+    };
+    let are_few = (1..=MAX_SUGGESTIONS).contains(&lines.len());
+    Ok(are_few.then(|| format!("Nothing was done. You can type:\n{}", lines.join("\n"))))
 }
 
 fn card(needs: &Needs, mine: &[Request]) -> Card {
@@ -77,8 +111,7 @@ fn card(needs: &Needs, mine: &[Request]) -> Card {
 }
 
 fn row(incident: &Incident) -> Vec<String> {
-    let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
     let cluster = incident.group.cluster().unwrap_or_default();
-    let what = format!("{} at {}", names.join(", "), incident.group.place());
+    let what = format!("{} at {}", incident.alert_names(), incident.group.place());
     vec![incident.id.short(), "somebody to look".into(), cluster.into(), what]
 }

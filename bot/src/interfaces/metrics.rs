@@ -1,5 +1,5 @@
 //! Serves metrics about Petrel itself to Prometheus at `/metrics`. They contain no names of people
-//! or workloads, and name clusters only if a token or a separate port protects the endpoint.
+//! or workloads, and name clusters only if a token protects the endpoint.
 
 use crate::app::App;
 use crate::interfaces::api::Problem;
@@ -10,9 +10,13 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use ledger::{Gauges, LedgerError};
+use std::time::Duration;
 use tokio::net::TcpListener;
 
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+/// How long to wait for the database. Prometheus waits 10 s for the whole answer by default.
+const DATABASE_PATIENCE: Duration = Duration::from_secs(2);
 
 pub fn router() -> Router<App> {
     Router::new().route("/metrics", get(metrics))
@@ -28,6 +32,13 @@ pub async fn serve(app: App, listener: TcpListener) {
     server::serve(listener, rules, router().with_state(app), stop).await;
 }
 
+async fn read_database(app: &App) -> Result<Gauges, LedgerError> {
+    if let Some(stream) = &app.config.audit_stream {
+        app.metrics.audit_stream_delay.set(app.ledger.audit_delay_s(&stream.to.url).await?);
+    }
+    app.ledger.gauges().await
+}
+
 async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response, Problem> {
     if let Some(token) = &app.config.metrics.token
         && !bearer::has(&headers, token)
@@ -35,13 +46,20 @@ async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response,
         let detail = "Send the token of [metrics] in petrel.toml as `Authorization: Bearer`.";
         return Err(Problem::new(StatusCode::UNAUTHORIZED, "No valid token", detail));
     }
-    let gauges = app.ledger.gauges().await?;
-    if let Some(stream) = &app.config.audit_stream {
-        app.metrics.audit_stream_delay.set(app.ledger.audit_delay_s(&stream.to.url).await?);
-    }
     app.metrics.refused_file("policy", app.policy.refused().is_some());
     app.metrics.refused_file("rules", app.healer.rules.refused().is_some());
-    let is_protected = app.config.metrics.listen.is_some() || app.config.metrics.token.is_some();
+    let text = match tokio::time::timeout(DATABASE_PATIENCE, read_database(&app)).await {
+        Ok(Ok(gauges)) => app.metrics.text(&gauges),
+        Ok(Err(error)) => {
+            tracing::warn!(%error, "cannot read metrics from the database");
+            app.metrics.text_without_database()
+        }
+        Err(_) => {
+            tracing::warn!("cannot read metrics from the database: it does not answer in time");
+            app.metrics.text_without_database()
+        }
+    };
+    let is_protected = app.config.metrics.token.is_some();
     let inspections = if is_protected { app.metrics.inspections() } else { String::new() };
-    Ok(([(CONTENT_TYPE, OPEN_METRICS)], inspections + &app.metrics.text(&gauges)).into_response())
+    Ok(([(CONTENT_TYPE, OPEN_METRICS)], inspections + &text).into_response())
 }

@@ -125,6 +125,21 @@ async fn signing_out_ends_the_session_on_every_replica() {
 }
 
 #[tokio::test]
+async fn signing_out_does_not_depend_on_the_clock_of_the_replica() {
+    let console = Console::new("console_sign_out_clock").await;
+    for skew in [-1, 1] {
+        let ann = console.sign_in("ann").await;
+        assert_eq!(ann.get("/passkeys").await.location, "", "an earlier sign-out does not count");
+        let expires = Timestamp::now() + SignedDuration::from_hours(12 + skew);
+        let actors = ["console:ann".parse().unwrap()];
+        console.app.ledger.end_session(&format!("browser {skew}"), &actors, expires).await.unwrap();
+        assert_eq!(ann.get("/").await.location, "/sign-in", "{skew}");
+    }
+    let ann = console.sign_in("ann").await;
+    assert_eq!(ann.get("/passkeys").await.location, "", "after a sign-out with a fast clock");
+}
+
+#[tokio::test]
 async fn a_form_is_refused_if_its_person_signs_out_while_it_arrives() {
     let console = Console::new("console_slow_form").await;
     let ann = console.sign_in("ann").await;

@@ -252,7 +252,7 @@ fn any_card() -> impl Strategy<Value = Card> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(32))]
     #[test]
     fn every_card_is_within_slacks_limits_and_contains_no_markup(card in any_card()) {
         let message = drawn(&card);

@@ -36,13 +36,30 @@ groups:
 
   - name: petrel
     rules:
+      # Every replica reports this counter, also without its database.
       - alert: PetrelDown
-        expr: absent(petrel_open_incidents)
+        expr: absent(petrel_panics_total)
         for: 3m
         labels: {severity: critical}
         annotations:
           summary: Petrel does not answer
           description: No replica reports metrics, so people cannot approve changes and Petrel heals nothing. Look at Petrel's pods and database.
+
+      - alert: PetrelDatabaseDown
+        expr: max(petrel_database_up) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Petrel's database does not answer
+          description: No replica can read the database, so people cannot approve changes and Petrel heals nothing. Petrel's log says why. Petrel continues when the database is back.
+
+      - alert: PetrelUndoOverdue
+        expr: max(petrel_overdue_undos) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A drill or a temporary change stays after its end
+          description: "Petrel cannot undo {{ $value }} changes, and keeps trying. `requests --state running --state verifying` lists them, and their cards say why."
 
       # `max` comes first. Otherwise the last value of a deleted pod would count for the whole time.
       - alert: PetrelCommandsWait
@@ -203,4 +220,4 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Somebody writes to Petrel's database
-          description: "Petrel ignored {{ $value }} rows that it did not sign. Change the database's passwords, and run `petrel audit verify`."
+          description: "Petrel ignored {{ $value }} rows that it did not sign. Change the database's passwords, and run `petrel audit verify`. If you removed an old key from the key file, see 'Retire a leaked key' in docs/OPERATIONS.md."

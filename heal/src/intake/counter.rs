@@ -8,8 +8,7 @@ pub type EventCounter = Family<EventLabels, Counter>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct EventLabels {
-    /// The name of the `[[intake]]` in the configuration,
-    /// or `kubernetes/` with the name of a watched cluster.
+    /// The name of the `[[intake]]` in the configuration, or `kubernetes` for all watched clusters.
     pub intake: String,
     /// What happened to the event: `new`, `known`, `refused` or `other_cluster`.
     pub outcome: &'static str,

@@ -210,7 +210,8 @@ async fn report(
         tracing::warn!(%error, cluster = cluster.name(), "could not store the problems of a cluster; trying again");
         tokio::time::sleep(RETRY).await;
     }
-    let labels = EventLabels { intake: source.into(), outcome: "new" };
+    // `source` names the cluster, and people may read metrics without signing in (G13).
+    let labels = EventLabels { intake: "kubernetes".into(), outcome: "new" };
     healer.events.get_or_create(&labels).inc_by(events.len() as u64);
 }
 

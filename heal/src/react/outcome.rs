@@ -45,14 +45,30 @@ pub enum StepEvent {
 
 impl StepEvent {
     /// Returns what follows this event. `fresh` is the id for the next request.
-    fn next(&self, course: Course, fresh: RequestId, now: Timestamp) -> Next {
-        match self {
-            StepEvent::RequestPending(_) => Next::Go(course),
+    fn next(&self, course: Course, incident: &Incident, fresh: RequestId, now: Timestamp) -> Next {
+        let is_taken = incident.attended_by().is_some();
+        let next = match self {
+            StepEvent::RequestPending(_) => return Next::Go(course),
+            // An earlier request of `then` has run, but this one has not.
+            StepEvent::RequestEnded { end: StepEnd::NotDone, view, .. } if course.acted && !course.failed => {
+                let is_unneeded = incident.active == 0 && view.steps.is_empty();
+                match view.request.state {
+                    RequestState::Cancelled if is_unneeded => course.skip_to_verify(now),
+                    // A person has stopped the rule, so nobody knows whether it would have helped.
+                    RequestState::Denied | RequestState::Cancelled => Next::Over(HealingResult::NotDone),
+                    _ if is_taken => Next::Over(HealingResult::NotDone),
+                    _ => course.ended(StepEnd::NotDone, fresh, now),
+                }
+            }
             StepEvent::RequestEnded { end, .. } | StepEvent::Ended { end, .. } => {
                 course.ended(*end, fresh, now)
             }
             StepEvent::Notify => course.ended(StepEnd::Done, fresh, now),
             StepEvent::Verified { failed } => course.verified(failed.is_empty(), fresh, now),
+        };
+        match next {
+            Next::Go(next) if is_taken => next.taken_over(now),
+            next => next,
         }
     }
 }
@@ -94,8 +110,8 @@ pub async fn record(
     event: StepEvent,
     now: Timestamp,
 ) -> Result<NextMove> {
-    let seems_healed =
-        course.heals() && event.next(course.clone(), course.id, now) == Next::Over(HealingResult::Effective);
+    let seems_healed = course.heals()
+        && event.next(course.clone(), incident, course.id, now) == Next::Over(HealingResult::Effective);
     let by_drill = seems_healed && Box::pin(drill::has_removed_its_fault(&healer.ledger, incident)).await?;
     let none = since(&healer.rules.current(), Vec::new(), now);
     let progress = healer
@@ -136,6 +152,7 @@ fn follow_up(
         StepEvent::RequestEnded { end, note, view } => {
             handling.note = Some(note.clone());
             handling.unplanned = None;
+            ending.acted |= *end == StepEnd::Done;
             ending.rolled_back |= *end == StepEnd::Failed && view.request.state == RequestState::RolledBack;
         }
         StepEvent::Ended { note, about, .. } => {
@@ -152,14 +169,10 @@ fn follow_up(
                 (!failed.is_empty()).then(|| format!("verification failed: {}", failed.join("; ")));
         }
     }
-    let next = match event.next(ending.clone(), RequestId::new(), now) {
+    let next = match event.next(ending.clone(), &state.incident, RequestId::new(), now) {
         _ if by_drill => {
             handling.note = Some("the drill had to remove its fault itself".into());
             Next::Over(HealingResult::Ineffective)
-        }
-        // A person has taken over the incident, so do not start another step.
-        Next::Go(next) if state.incident.attended_by().is_some() && next != *course => {
-            Next::Over(if next.acted { HealingResult::Ineffective } else { HealingResult::NotDone })
         }
         next => next,
     };
@@ -247,7 +260,10 @@ fn conclude(
     // If a person has unblocked the rule in the meantime, do not change the circuit breaker.
     let brake = brake.ok();
     let blocked = brake.as_ref().filter(|brake| brake.blocked.is_some() && !was_blocked).cloned();
-    let incident = state.incident;
+    let mut incident = state.incident;
+    for healing in incident.healings.iter_mut().filter(|healing| healing.request == course.id) {
+        healing.is_partial = result == HealingResult::NotDone && course.acted;
+    }
     let incident = incident.clone().concluded(course.id, result, now).unwrap_or(incident);
     let (id, target) = (incident.id, incident.group.to_string());
     let attempt = state

@@ -2,7 +2,7 @@
 
 use super::since::since;
 use crate::healer::Healer;
-use crate::incident::{Group, IncidentRefusal, Matcher, Silence};
+use crate::incident::{Group, HealingResult, IncidentRefusal, Matcher, Silence};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, HealingChange, HealingEntry, HealingState, IncidentId, Person, Result};
 use serde_json::json;
@@ -78,6 +78,11 @@ fn apply(
             (incident, entry("incident.silence_ended", by_person), ends)
         }
     };
+    // A rule that was denied or stopped may ask again after a hand-back.
+    let last = incident.healings.last().and_then(|healing| healing.result);
+    if *intervention == Intervention::HandBack && last == Some(HealingResult::NotDone) {
+        handling.rests = None;
+    }
     let did = match intervention {
         Intervention::TakeOver => "took over".into(),
         Intervention::HandBack => "handed it back".into(),

@@ -70,6 +70,7 @@ fn history(incident: &Incident) -> Vec<String> {
             None => "in progress",
             Some(HealingResult::Effective) => "helped",
             Some(HealingResult::Ineffective) => "did not help",
+            Some(HealingResult::NotDone) if healing.is_partial => "stopped before its last step",
             Some(HealingResult::NotDone) => "was not done",
         };
         let at = healing.asked.strftime("%H:%M:%S");

@@ -13,22 +13,22 @@ use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection};
 use std::io;
 use std::path::PathBuf;
 
-/// Options that make the tests' server fast. It may lose data if the machine crashes.
-const FAST: &str = "-c fsync=off -c synchronous_commit=off -c full_page_writes=off \
+/// Options that make the tests' server fast. It may lose data if the machine crashes. Autovacuum
+/// would change the [`FINGERPRINT`] of databases, so that tests could not reuse them.
+const FAST: &str = "-c fsync=off -c synchronous_commit=off -c full_page_writes=off -c autovacuum=off \
                     -c wal_level=minimal -c max_wal_senders=0 -c shared_preload_libraries=plpgsql";
 
 /// Returns a hash that changes with the schema, the permissions and the statistics of a database,
 /// and when a table becomes large. `xmin` changes with every update of a row.
-const FINGERPRINT: &str = "select md5(string_agg(part, ',')) from (
-    select xmin::text || reltuples || (pg_relation_size(oid) > 200000) as part from pg_class
-        where relnamespace = 'public'::regnamespace and relname !~ '^_sqlx'
+const FINGERPRINT: &str = "select sum(hashtext(part))::text from (
+    select xmin::text || reltuples || (relkind = 'r' and pg_relation_size(oid) > 200000) as part
+        from pg_class where relnamespace = 'public'::regnamespace and relname !~ '^_sqlx'
     union all select xmin::text from pg_attribute where attrelid >= 16384
     union all select xmin::text from pg_proc where oid >= 16384
     union all select oid::text || tgenabled::text from pg_trigger
     union all select xmin::text from pg_constraint
     union all select xmin::text from pg_namespace
-    union all select xmin::text from _sqlx_migrations
-    order by part) parts";
+    union all select xmin::text from _sqlx_migrations) parts";
 
 /// Deletes all rows and restarts all sequences. The role `replica` switches all triggers off,
 /// except those of the audit log.

@@ -11,6 +11,8 @@ pub struct Gauges {
     pub held_runs: u64,
     /// Number of runs within the last day whose result is unknown.
     pub unknown_runs: u64,
+    /// Number of drills and temporary changes whose time is over, and whose undo keeps failing.
+    pub overdue_undos: u64,
     /// Number of cards that wait for delivery.
     pub undelivered_cards: u64,
     /// Number of cards within the last day that a room kept refusing, as in
@@ -46,6 +48,7 @@ impl Ledger {
                 (select count(*) from run where started_at is not null and ended_at is null and waits_for is null) as "held_runs!",
                 (select count(*) from notice
                     where kind = 'unknown' and due_at > clock_timestamp() - interval '1 day') as "unknown_runs!",
+                (select count(*) from run where ended_at is null and progress like 'Not undone yet%') as "overdue_undos!",
                 (select count(*) from delivery where shown < wanted and given_up_at is null) as "undelivered_cards!",
                 (select count(*) from delivery where given_up_at > clock_timestamp() - interval '1 day'
                     and given_up_at > failing_since) as "given_up_cards!",
@@ -69,6 +72,7 @@ impl Ledger {
             queued_runs: counts.queued_runs as u64,
             held_runs: counts.held_runs as u64,
             unknown_runs: counts.unknown_runs as u64,
+            overdue_undos: counts.overdue_undos as u64,
             undelivered_cards: counts.undelivered_cards as u64,
             given_up_cards: counts.given_up_cards as u64,
             unhandled_events: counts.unhandled_events as u64,

@@ -1,6 +1,5 @@
-//! Sessions of people who have signed in. Sessions with a console token are signed cookies, and the
-//! database stores only which of them have ended. Sessions from the identity provider and of
-//! terminals are rows.
+//! Sessions of people who have signed in. Every session is a row, and signing out lists the ids of
+//! the person's rows as ended. Only cookies from earlier versions of Petrel have no row.
 
 use super::rows::each;
 use crate::store::error::corrupt;
@@ -11,14 +10,14 @@ use jiff::Timestamp;
 use serde::Serialize;
 use sqlx::PgConnection;
 
-/// A session from the identity provider or of a terminal.
+/// A session of a browser or a terminal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
     pub actor: Actor,
     /// Groups from the identity provider. The policy decides which of them count.
     pub groups: Vec<String>,
     pub expires: Timestamp,
-    /// Identifies the console token that the person signed in with. `None` without such a token.
+    /// For a terminal, identifies the console token that the person signed in with, if any.
     pub token: Option<String>,
 }
 
@@ -38,7 +37,8 @@ impl StoredSession {
 }
 
 impl Ledger {
-    /// Stores a session. `id` is the hash of the session's secret. Does nothing if the id exists.
+    /// Stores a session. `id` is the hash of the session's secret, or the id in a signed cookie.
+    /// Does nothing if the id exists.
     pub async fn begin_session(&self, id: &str, session: &Session) -> Result<()> {
         let row = StoredSession {
             id: id.into(),
@@ -132,9 +132,18 @@ impl Ledger {
     }
 
     /// Whether the person has signed out since this session began. `expires` is its expiry time.
+    ///
+    /// A terminal has exactly the expiry time of the browser that signed it in. So it ends with
+    /// that browser, even if it was stored after the sign-out. Only for a cookie without a row does
+    /// the result depend on the clocks of two replicas.
     pub async fn is_ended(&self, id: &str, actor: &Actor, expires: Timestamp) -> Result<bool> {
         let query = sqlx::query_scalar!(
-            r#"select exists (select from ended_session where id = $1 or $2 = any(actors) and expires_at > $3) as "exists!""#,
+            r#"select exists (select from ended_session where id = $1)
+                   or exists (select from session s join ended_session e on e.id = s.id
+                              where s.actor = $2 and s.expires_at = $3)
+                   or not exists (select from session where id = $1)
+                      and exists (select from ended_session where $2 = any(actors) and expires_at > $3)
+                   as "exists!""#,
             id,
             actor.as_str(),
             utc(expires)

@@ -16,7 +16,10 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     let undo = if plan.undo.is_empty() { ", cannot be undone" } else { "" };
     // Next to an incident, a bare number of pods would look like the size of the outage.
     let affects = if blast.pods > 0 && blast.change == PodChange::Replaced { "changes " } else { "" };
-    let mut all = vec![(POINTS[0], format!("{affects}{impact}, {} risk{undo}", plan.risk))];
+    // These actions always have a high risk, however few pods they change.
+    let is_release = matches!(plan.action.as_str(), "rollback" | "set-image");
+    let because = if is_release { " (a different version can break the workload)" } else { "" };
+    let mut all = vec![(POINTS[0], format!("{affects}{impact}, {} risk{because}{undo}", plan.risk))];
     all.extend(blast.notes.iter().map(|note| (POINTS[1], upper(note))));
     if request.state == RequestState::Awaiting && plan.diff.len() > LONG_DIFF {
         let lines = plan.diff.lines().count();

@@ -26,7 +26,6 @@ pub fn incident(
     labels: &BTreeMap<String, String>,
 ) -> Card {
     let id = incident.id;
-    let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
     let place = incident.group.place();
     let since = incident.times.began;
     let fix = request.map(|view| (view.request.id, view.request.state));
@@ -65,6 +64,8 @@ pub fn incident(
     if let Some(pod) = log.and_then(|seen| seen.pod.as_deref()) {
         fields.push((LOG_OF.to_string(), pod.to_string()));
     }
+    let can_take = incident.end.is_none() && incident.attended_by().is_none();
+    let take = if can_take { " · \"Take over\" stops automatic fixes" } else { "" };
     Card {
         code: log.map(|seen| Code { language: "text".into(), text: seen.log.join("\n") }),
         link: Some(format!("/incidents/{id}")),
@@ -74,7 +75,7 @@ pub fn incident(
         fields,
         steps: incident.healings.iter().map(|healing| step(healing, fix)).collect(),
         buttons: buttons(incident),
-        footer: Some(format!("Incident {0} · `incident {0}` shows details", id.short())),
+        footer: Some(format!("Incident {0} · `incident {0}` shows details{take}", id.short())),
         // The buttons of an incident's card send the incident's id instead of a request's id.
         request: Some(RequestId(incident.id.0)),
         digest: Some("0".repeat(64)),
@@ -86,7 +87,7 @@ pub fn incident(
             },
             ..Guard::incident(&incident.group)
         },
-        ..Card::titled(tone(incident, handling, fix), format!("{} at {place}", names.join(", ")))
+        ..Card::titled(tone(incident, handling, fix), format!("{} at {place}", incident.alert_names()))
     }
 }
 
@@ -185,7 +186,7 @@ fn call(incident: &Incident, why: &str, history: &[String], labels: &BTreeMap<St
         )),
         link: Some(format!("/incidents/{}", incident.id)),
         guard: Guard::incident(&incident.group),
-        ..Card::titled(Tone::Urgent, format!("Action needed: {} at {place}", joined(incident)))
+        ..Card::titled(Tone::Urgent, format!("Action needed: {} at {place}", incident.alert_names()))
     }
 }
 
@@ -198,7 +199,7 @@ fn told(incident: &Incident, rule: &str, words: Option<&str>, labels: &BTreeMap<
         footer: Some(format!("Rule \"{rule}\" · incident {}", incident.id.short())),
         link: Some(format!("/incidents/{}", incident.id)),
         guard: Guard::incident(&incident.group),
-        ..Card::titled(Tone::Waiting, format!("{} at {place}", joined(incident)))
+        ..Card::titled(Tone::Waiting, format!("{} at {place}", incident.alert_names()))
     }
 }
 
@@ -222,10 +223,6 @@ fn storm(cluster: &str, labels: &BTreeMap<String, String>, begins: bool) -> Card
         guard: guard::cluster(cluster).into(),
         ..Card::titled(tone, title)
     }
-}
-
-fn joined(incident: &Incident) -> String {
-    incident.names.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
 }
 
 /// The request that should fix the incident, with its state.
@@ -324,6 +321,7 @@ fn step(healing: &heal::incident::Healing, fix: Fix) -> StepLine {
         None => ("working", "in progress"),
         Some(HealingResult::Effective) => ("done", "helped"),
         Some(HealingResult::Ineffective) => ("failed", "did not help"),
+        Some(HealingResult::NotDone) if healing.is_partial => ("waiting", "stopped before its last step"),
         Some(HealingResult::NotDone) if fix == Some((healing.request, RequestState::Denied)) => {
             ("waiting", "denied, nothing was changed")
         }

@@ -4,10 +4,15 @@ use super::split::{Word, split};
 use super::tree::{BREAK_GLASS, CommandEntry, entry, is_command, joined, named};
 use actions::cluster::by_word;
 
-/// Accepts `/help`, the options `--context` and `--replicas`, and kubectl queries such as `kubectl
-/// -n shop get pods -o wide` or `rollout status deploy/web`. For other kubectl commands, Petrel
-/// suggests its own command instead.
+/// Accepts `/help`, the options `--context`, `--replicas` and `--dry-run=client`, and kubectl
+/// queries such as `kubectl -n shop get pods -o wide` or `rollout status deploy/web`. For other
+/// kubectl commands, Petrel suggests its own command instead.
 pub fn accept(mut words: Vec<Word>) -> Vec<Word> {
+    for word in words.iter_mut().take_while(|word| word.text != "--") {
+        if matches!(word.text.as_str(), "--dry-run=client" | "--dry-run=server") {
+            word.text = "--dry-run".into();
+        }
+    }
     let is_query = |word: &Word| matches!(entry(&word.text), Some(CommandEntry::Query(_)));
     if let Some(first) = words.first_mut()
         && let Some(name) = first.text.strip_prefix('/').filter(|name| is_command(name))
@@ -104,7 +109,7 @@ fn with_target(mut words: Vec<Word>) -> Vec<Word> {
 fn options(words: &[Word]) -> usize {
     let mut count = 0;
     while let Some(word) = words.get(count).filter(|word| word.text.starts_with('-')) {
-        count += if word.text.contains('=') { 1 } else { 2 };
+        count += if word.text.contains('=') || word.text == "--dry-run" { 1 } else { 2 };
     }
     count
 }
@@ -300,9 +305,6 @@ pub fn advice(words: &[Word]) -> Option<&'static str> {
 /// Renames or removes kubectl options that are different in Petrel.
 fn rename_options(texts: &mut Vec<String>) {
     for text in texts.iter_mut() {
-        if matches!(text.as_str(), "--dry-run=client" | "--dry-run=server") {
-            *text = "--dry-run".into();
-        }
         for (old, new) in [("--to-revision", "--to"), ("--context", "--cluster")] {
             if text.as_str() == old || text.starts_with(&format!("{old}=")) {
                 text.replace_range(..old.len(), new);

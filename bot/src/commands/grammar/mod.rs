@@ -376,6 +376,13 @@ fn namespace(matches: &ArgMatches, context: &ParseContext<'_>) -> Option<String>
     matches.get_one::<String>(NAMESPACE).cloned().or_else(|| context.namespace.map(str::to_string))
 }
 
+/// Fails if a command is too long, or contains a line break or an invisible character. The error is
+/// a text for people.
+pub fn check_readable(text: &str) -> Result<(), String> {
+    let line = attached(text).0;
+    split(line).map(drop).map_err(|error| wrong::unreadable(line, &error).title)
+}
+
 /// Adds an option such as `why` to a command. Returns an invalid command unchanged, so that the
 /// parser can report the mistake.
 pub fn with_option(line: &str, name: &str, value: &str) -> String {

@@ -33,7 +33,17 @@ pub fn moved(line: &str, object: &Target) -> Option<String> {
 }
 
 fn texts(line: &str) -> Option<Vec<String>> {
-    Some(accept(split(line).ok()?).into_iter().map(|word| word.text).collect())
+    let mut texts: Vec<String> = accept(split(line).ok()?).into_iter().map(|word| word.text).collect();
+    // `get deploy web` names the same object as `get deploy/web`.
+    if let [command, kind, name, ..] = texts.as_slice()
+        && command == "get"
+        && by_word(kind).is_some()
+        && !name.starts_with('-')
+    {
+        let object = format!("{kind}/{name}");
+        drop(texts.splice(1..3, [object]));
+    }
+    Some(texts)
 }
 
 /// Returns the position of the object: a word such as `deploy/checkout`, or the first word after
@@ -46,7 +56,7 @@ fn position(texts: &[String]) -> Option<usize> {
     texts.iter().position(has_kind).or_else(|| Some(behind).filter(is_name))
 }
 
-/// Removes the options `-n` and `-c`, but nothing after `--`.
+/// Removes the options `-n`, `-A` and `-c`, but nothing after `--`.
 fn without_place(texts: Vec<String>) -> Vec<String> {
     let mut kept = Vec::with_capacity(texts.len());
     let mut texts = texts.into_iter();
@@ -57,6 +67,7 @@ fn without_place(texts: Vec<String>) -> Vec<String> {
                 kept.extend(texts.by_ref());
             }
             "-n" | "--namespace" | "-c" | "--cluster" => drop(texts.next()),
+            "-A" | "--all-namespaces" => {}
             text if text.starts_with("--namespace=") || text.starts_with("--cluster=") => {}
             _ => kept.push(text),
         }
@@ -77,6 +88,8 @@ mod tests {
                 "break-glass restart checkout --why 'all hang' -n default --cluster=prod-eu",
                 "break-glass restart deployment/checkout -n shop -c staging --why \"all hang\"",
             ),
+            ("logs checkout -A -c prod-eu", "logs deployment/checkout -n shop -c staging"),
+            ("get deploy checkout -A", "get deploy/checkout -n shop -c staging"),
             ("run-on deploy/x -- du -c /var", "run-on deploy/checkout -n shop -c staging -- du -c /var"),
         ] {
             assert_eq!(moved(line, &checkout).as_deref(), Some(expected));

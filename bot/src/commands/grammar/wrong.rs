@@ -113,6 +113,8 @@ impl Wrong {
         // The corrected command already serves as an example.
         let example = match right {
             Some(_) => None,
+            // The person may want a dry run, but the example is a real change.
+            None if words.iter().any(|word| word.text.starts_with("--dry-run=")) => None,
             None => {
                 let typed = named(words.iter().map(|word| word.text.as_str()));
                 let command = typed.or_else(|| named(self.near.as_deref()));
@@ -360,6 +362,13 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
                 at,
                 first == "<TARGET>",
             )
+        }
+        ErrorKind::TooManyValues if first == "--dry-run" => {
+            Wrong::at(&first, words, format!("'{value}' is not a value of --dry-run"))
+                .hint("Write `--dry-run` to see only the plan. Leave it out to request the change.".into())
+        }
+        ErrorKind::TooManyValues if first.starts_with('-') && !first.contains(' ') => {
+            Wrong::at(&first, words, format!("{first} takes no value"))
         }
         ErrorKind::ArgumentConflict => {
             let prior = context(ContextKind::PriorArg).join(" and ");

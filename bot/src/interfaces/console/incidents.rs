@@ -163,8 +163,7 @@ pub(super) async fn one(
     // Take the time before reading, so that live updates include changes during the read.
     let since = Timestamp::now();
     let shown = read(&app, &viewer, id, since).await?.ok_or(NO_SUCH)?;
-    let names: Vec<&str> = shown.incident.names.iter().map(String::as_str).collect();
-    let subject = format!("{} at {}", names.join(", "), shown.incident.group.place());
+    let subject = format!("{} at {}", shown.incident.alert_names(), shown.incident.group.place());
     let main = html! {
         h1 { "Incident " code { (id.short()) } ": " (visible::line(&subject)) }
         div data-events={ "/events?incident=" (id) } data-since=(since.as_microsecond()) { (live(&app, &viewer, &shown)) }

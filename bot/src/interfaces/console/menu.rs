@@ -90,7 +90,6 @@ impl Need {
     }
 
     fn incident(verb: &str, incident: &Incident) -> Need {
-        let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
         let subject = match &incident.group {
             Group::Workload { workload, .. } => workload.name.clone(),
             group => group.place(),
@@ -98,7 +97,7 @@ impl Need {
         Need {
             link: format!("/incidents/{}", incident.id),
             verb: verb.into(),
-            what: format!("{subject} ({})", names.join(", ")),
+            what: format!("{subject} ({})", incident.alert_names()),
             cluster: incident.group.cluster().unwrap_or_default().to_string(),
             why: None,
         }

@@ -222,8 +222,7 @@ pub(super) async fn live(
     let card = request_card(app, viewer, &view, now);
     let (mut card, room) = card_with_room(app, viewer, card, view.request.ask.place.as_ref());
     if let Some(incident) = open_incident(app, viewer, &view.request, now).await? {
-        let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
-        card.fields.insert(0, ("Open incident".into(), names.join(", ")));
+        card.fields.insert(0, ("Open incident".into(), incident.alert_names()));
         let link = Some(format!("/incidents/{}", incident.id));
         card.buttons.push(Button { link, ..Button::new("open", "Show incident", "plain") });
     }

@@ -144,9 +144,12 @@ async fn incidents(
     let filter = IncidentFilter { limit: MAX_SEARCHED_INCIDENTS, ..IncidentFilter::default() };
     let all = app.incidents_for(who, filter, now).await?;
     let all = all.into_iter().map(|(incident, _)| {
-        let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
         let state = if incident.end.is_some() { "ended" } else { "open" };
-        found(format!("/incidents/{}", incident.id), names.join(", "), format!("{}, {state}", incident.group))
+        found(
+            format!("/incidents/{}", incident.id),
+            incident.alert_names(),
+            format!("{}, {state}", incident.group),
+        )
     });
     Ok(all
         .filter(|one| words.fit(&format!("{} {}", one.title, one.about)))

@@ -1,6 +1,7 @@
 //! Browser sessions. The session cookie is signed with a key that depends on the person's token. So
-//! a session survives restarts, works on every replica, and ends when the token changes. After
-//! signing out, the database contains the session's id, and every replica refuses the cookie.
+//! a session survives restarts, works on every replica, and ends when the token changes. The
+//! database lists the ids of all sessions, so that signing out can end them without
+//! comparing the clocks of replicas.
 //!
 //! People who signed in through the identity provider have no token. Their cookie contains the
 //! secret of a session in the database.
@@ -139,11 +140,19 @@ fn cookie(app: &App, value: &str, seconds: i64) -> String {
     format!("{}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}", cookie_name(app))
 }
 
-/// Returns the cookie of a new session, or `None` if the person has no token.
-pub fn begin(app: &App, person: &str, now: Timestamp) -> Option<String> {
-    let token = token_of(app, person)?;
-    let session = CookieContent::new(person, now, SESSION_LASTS).sign(token, Purpose::Session);
-    Some(cookie(app, &session, SESSION_LASTS.as_secs()))
+/// Starts a session for a person with a token. Returns its cookie.
+pub async fn begin(app: &App, person: &str, now: Timestamp) -> Result<String, ErrorPage> {
+    let token = token_of(app, person).ok_or(ErrorPage::SignedOut)?;
+    let content = CookieContent::new(person, now, SESSION_LASTS);
+    let (actor, expires) = (actor_of(person)?, now + SESSION_LASTS);
+    let session = ledger::Session { actor, groups: Vec::new(), expires, token: None };
+    app.ledger.begin_session(&content.nonce, &session).await?;
+    Ok(cookie(app, &content.sign(token, Purpose::Session), SESSION_LASTS.as_secs()))
+}
+
+fn actor_of(person: &str) -> Result<Actor, ErrorPage> {
+    let actor = format!("console:{person}").parse::<Actor>();
+    actor.map_err(|_| ErrorPage::Bad(format!("{person} cannot be a name in the console")))
 }
 
 /// Starts a session for a person from the identity provider. Returns its cookie.
@@ -166,9 +175,7 @@ pub async fn end(app: &App, holder: &Holder) -> Result<String, LedgerError> {
     if let Some(who) = app.gate.who(&holder.actor).await? {
         actors.extend(actors_of(app, &who.person).await?);
     }
-    // Use whole seconds, like cookies. Otherwise signing in again at once would fail.
-    let now = Timestamp::from_second(Timestamp::now().as_second()).unwrap_or(holder.expires);
-    app.ledger.end_session(&holder.session, &actors, now + SESSION_LASTS).await?;
+    app.ledger.end_session(&holder.session, &actors, Timestamp::now() + SESSION_LASTS).await?;
     Ok(cookie(app, "", 0))
 }
 
@@ -210,11 +217,13 @@ impl FromRequestParts<App> for Holder {
             CookieContent::verify(cookie, Purpose::Session, now, |person| token_of(app, person))
         });
         let Some((session, token)) = session else { return Err(sign_in_first(parts)) };
-        let Ok(actor) = format!("console:{}", session.person).parse() else {
-            return Err(ErrorPage::Bad(format!("{} cannot be a name in the console", session.person)));
-        };
-        let expires = Timestamp::from_second(session.expires).unwrap_or(now);
-        if app.ledger.is_ended(&session.nonce, &actor, expires).await? {
+        let actor = actor_of(&session.person)?;
+        let mut expires = Timestamp::from_second(session.expires).unwrap_or(now);
+        // Cookies from earlier versions of Petrel have no row, and stay valid.
+        if let Some(stored) = app.ledger.session(&session.nonce, now).await? {
+            // Terminals inherit the exact time, which identifies this session.
+            expires = stored.expires;
+        } else if app.ledger.is_ended(&session.nonce, &actor, expires).await? {
             return Err(sign_in_first(parts));
         }
         Ok(Holder { actor, csrf: session.csrf(token), session: session.nonce, expires })

@@ -182,10 +182,7 @@ pub(super) async fn submit(
         Some(proof) => session::person_shown(&app, proof, now),
         None => session::person_of(&app, form.token.trim()).map(String::from),
     };
-    let Some((person, cookie)) = person.and_then(|person| {
-        let cookie = session::begin(&app, &person, now)?;
-        Some((person, cookie))
-    }) else {
+    let Some(person) = person else {
         let network = network(client);
         failures.add(network, Instant::now());
         let address = network.to_string();
@@ -207,6 +204,7 @@ pub(super) async fn submit(
         // End the old session now, because the browser replaces its cookie.
         session::end(&app, &current).await?;
     }
+    let cookie = session::begin(&app, &person, now).await?;
     app.ledger.record("sign_in.accepted", &actor, None, &from, now).await?;
     Ok(([(header::SET_COOKIE, cookie)], Redirect::to(to)).into_response())
 }

@@ -52,7 +52,7 @@ pub fn sign(object: &mut Value, cluster: &str, user: &str, keys: &Keys) -> Resul
     if object["spec"]["requestedBy"].as_str().is_some_and(|given| given != user) {
         return Err("Petrel sets spec.requestedBy; leave it out".into());
     }
-    line(object, cluster)?;
+    grammar::check_readable(&line(object, cluster)?)?;
     object["spec"]["requestedBy"] = user.into();
     let id = RequestId::new().to_string();
     let signature = keys.sign(KIND, &signed(object, cluster, &id));
@@ -179,6 +179,8 @@ mod tests {
         );
         assert!(refused("/spec/action/scale/replicas", json!("many")).contains("'many' is not a number"));
         assert!(refused("/spec/action/scale/target", Value::Null).contains("needs a target"));
+        assert!(refused("/spec/why", json!("a\nb")).contains("line break"));
+        assert!(refused("/spec/why", json!("x".repeat(5_000))).contains("too long"));
         let elsewhere = json!({"helm-upgrade": {"target": "web", "chart": "shop/web", "then": "prod-us"}});
         assert!(refused("/spec/action", elsewhere).contains("only its own cluster"));
     }

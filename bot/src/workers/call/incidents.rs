@@ -141,10 +141,9 @@ async fn page(
         (None, Storm::Rages { since, .. }) => format!("petrel-storm-{cluster}-{}", since.as_second()),
         (None, Storm::Calm) => format!("petrel-incident-{}", due.incident),
     };
-    let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
     let page = PagerMessage {
         key: &key,
-        summary: format!("{} at {}: {why}", names.join(", "), incident.group),
+        summary: format!("{} at {}: {why}", incident.alert_names(), incident.group),
         source: incident.group.to_string(),
         link: app.config.address(&format!("/incidents/{}", due.incident)),
     };

@@ -186,6 +186,36 @@ impl Course {
         }
     }
 
+    /// Continues after a person has taken over the incident. Call this before the current step
+    /// starts. The rule requests nothing more and notifies nobody. If all requests of `then` have
+    /// run, it still waits and verifies, so that the result says whether they helped.
+    pub fn taken_over(self, now: Timestamp) -> Next {
+        let is_request = |step: &Proposed| matches!(step, Proposed::Action { action, .. } if asks(action));
+        if self.acted && self.failed {
+            return Next::Over(HealingResult::Ineffective);
+        }
+        if !self.acted || self.then.iter().skip(self.step).any(is_request) {
+            return Next::Over(HealingResult::NotDone);
+        }
+        if self.task != Task::Tell {
+            return Next::Go(self);
+        }
+        // No request follows, so the id is not used.
+        let id = self.id;
+        match self.ended(StepEnd::Done, id, now) {
+            Next::Go(next) => next.taken_over(now),
+            over @ Next::Over(_) => over,
+        }
+    }
+
+    /// Skips the remaining steps of `then`, because the problem is already gone.
+    pub fn skip_to_verify(mut self, now: Timestamp) -> Next {
+        self.step = self.then.len();
+        // No request follows, so the id is not used.
+        let id = self.id;
+        self.enter(id, now)
+    }
+
     fn give_up(mut self, fresh: RequestId, now: Timestamp) -> Next {
         (self.failed, self.step) = (true, 0);
         self.enter(fresh, now)
@@ -251,5 +281,64 @@ mod tests {
         let clause: VerifyClause = serde_json::from_value(stored.clone()).unwrap();
         assert_eq!(clause.within, Duration::from_secs(300));
         assert_eq!(json!(clause), stored);
+    }
+
+    const NOW: Timestamp = Timestamp::UNIX_EPOCH;
+
+    fn running(next: Next) -> Course {
+        match next {
+            Next::Go(course) => course,
+            Next::Over(result) => panic!("the rule has ended: {result:?}"),
+        }
+    }
+
+    /// Returns a rule with these steps, `verify` and `else`, after its first step has ended.
+    fn after_first_step(then: &[&str], end: StepEnd) -> Course {
+        let step = |action: &str| match action {
+            "wait" => Proposed::Wait(Duration::from_secs(1)),
+            _ => Proposed::Action {
+                action: action.into(),
+                target: None,
+                parameters: Map::new(),
+                note: String::new(),
+            },
+        };
+        let course = Course {
+            id: RequestId::new(),
+            rule: "fix".into(),
+            version: String::new(),
+            fingerprint: Fingerprint::try_from("0".repeat(32)).unwrap(),
+            then: then.iter().copied().map(step).collect(),
+            verify: Some(VerifyClause { within: Duration::ZERO, checks: Value::Null }),
+            otherwise: vec![step("rollback")],
+            with_person: None,
+            failed: false,
+            step: 0,
+            task: Task::Tell,
+            acted: false,
+            rolled_back: false,
+        };
+        running(running(course.begin(NOW)).ended(end, RequestId::new(), NOW))
+    }
+
+    #[test]
+    fn after_a_takeover_a_finished_fix_is_verified_and_no_other_step_starts() {
+        let taken = |then: &[&str], end| after_first_step(then, end).taken_over(NOW);
+        for then in [&["restart"][..], &["restart", "notify", "escalate"]] {
+            let verifying = running(taken(then, StepEnd::Done));
+            let verified = |holds| verifying.clone().verified(holds, RequestId::new(), NOW);
+            assert_eq!(verified(true), Next::Over(HealingResult::Effective));
+            assert_eq!(running(verified(false)).taken_over(NOW), Next::Over(HealingResult::Ineffective));
+        }
+        assert!(matches!(running(taken(&["restart", "wait"], StepEnd::Done)).task, Task::Wait { .. }));
+        assert_eq!(taken(&["restart", "wait", "scale"], StepEnd::Done), Next::Over(HealingResult::NotDone));
+        assert_eq!(taken(&["restart"], StepEnd::Nothing), Next::Over(HealingResult::NotDone));
+        assert_eq!(taken(&["restart", "scale"], StepEnd::Failed), Next::Over(HealingResult::Ineffective));
+    }
+
+    #[test]
+    fn a_fix_whose_later_steps_are_not_needed_is_verified() {
+        let verifying = running(after_first_step(&["restart", "scale"], StepEnd::Done).skip_to_verify(NOW));
+        assert_eq!(verifying.verified(true, RequestId::new(), NOW), Next::Over(HealingResult::Effective));
     }
 }

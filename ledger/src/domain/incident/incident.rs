@@ -55,6 +55,9 @@ pub struct Healing {
     /// Whether the gate stored no request with the id `request`, for example for lack of a plan.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_no_request: bool,
+    /// Whether the result is `NotDone` although an earlier step has changed the cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +67,8 @@ pub enum HealingResult {
     Effective,
     /// The healing did not help, or was not completed.
     Ineffective,
-    /// The request was denied, expired or cancelled.
+    /// The request was denied, expired or cancelled, or a person stopped the rule before its last
+    /// request.
     NotDone,
 }
 
@@ -112,6 +116,11 @@ impl Healing {
 }
 
 impl Incident {
+    /// Returns the names of the alerts for a title. With commas, they would read as one sentence.
+    pub fn alert_names(&self) -> String {
+        self.names.iter().map(String::as_str).collect::<Vec<_>>().join(" + ")
+    }
+
     /// Opens an incident for an alert whose group has none. `last` is the group's last incident.
     fn open(id: IncidentId, group: Group, last: Option<Incident>, began: Timestamp, now: Timestamp) -> Self {
         let is_recent = |ended| now.duration_since(ended) < INHERITS_WITHIN;
@@ -217,6 +226,7 @@ impl Incident {
             asked: now,
             result: None,
             has_no_request: false,
+            is_partial: false,
         });
         incident.times.proposed.get_or_insert(now);
         Ok(incident)

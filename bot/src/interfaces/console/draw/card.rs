@@ -313,6 +313,8 @@ fn button(button: &Button, card: &Card, clicks: &Clicks, notice: Option<&Card>) 
     }
     let asks = button.wants_reason || button.wants_typed.is_some();
     let confirms = button.id == "cancel";
+    let hint =
+        (button.id == "take").then_some("Stops automatic fixes until somebody hands the incident back");
     let form = html! {
         form.click method="post" action="/click" autocomplete="off" data-button=(button.id) {
             input type="hidden" name="csrf" value=(clicks.csrf);
@@ -332,7 +334,7 @@ fn button(button: &Button, card: &Card, clicks: &Clicks, notice: Option<&Card>) 
             }
             @if confirms { p { "Are you sure?" } }
             div.buttons {
-                button class={ "button " (style) } name="button" value=(button.id) { (visible::line(&button.label)) }
+                button class={ "button " (style) } title=[hint] name="button" value=(button.id) { (visible::line(&button.label)) }
                 // The button "Back" needs the script, so CSS hides it without the script.
                 @if asks || confirms { button.button.plain.scripted type="button" data-back { "Back" } }
             }

@@ -89,8 +89,8 @@ impl HomePage<'_> {
     fn changes(&self) -> Markup {
         html! {
             section aria-labelledby="changes" {
-                h2 id="changes" { a href="/requests" { "Recent changes" } }
-                @if self.changes.is_empty() { p.empty { "No changes yet." } }
+                h2 id="changes" { a href="/requests" { "Recent changes by Petrel" } }
+                @if self.changes.is_empty() { p.empty { "Petrel has changed nothing yet." } }
                 (self.requests(self.changes))
             }
         }

@@ -24,14 +24,13 @@ pub fn row(
     silences: &[Silence],
 ) -> Markup {
     let id = incident.id;
-    let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
     let needs_approval = handling.request.is_some_and(|request| awaiting.contains(&request));
     let (state, words) = draw::standing(incident, handling, needs_approval);
     let is_silenced = incident.end.is_none() && silence_of(&incident.group, silences).is_some();
     html! {
         li.request data-incident=(id) {
             a.main href={ "/incidents/" (id) } {
-                strong { (visible::line(&names.join(", "))) }
+                strong { (visible::line(&incident.alert_names())) }
                 code { (visible::line(&incident.group.to_string())) }
             }
             div.where {
@@ -135,6 +134,7 @@ fn timeline(
             None => ("working", "in progress"),
             Some(HealingResult::Effective) => ("good", "helped"),
             Some(HealingResult::Ineffective) => ("bad", "did not help"),
+            Some(HealingResult::NotDone) if healing.is_partial => ("neutral", "stopped before its last step"),
             Some(HealingResult::NotDone) => ("neutral", "nothing was changed"),
         };
         add(Some(healing.asked), tone, format!("Rule “{}” requested a fix ({result})", healing.rule));

@@ -43,8 +43,8 @@ pub fn list(viewer: &Viewer, found: Vec<Installed<'_>>, troubles: &[String], can
             h1 { "Helm releases" }
             @if can_install { div.buttons { a.button href="/commands/helm-install" { "Install a chart" } } }
             div id="live" data-refresh="10" {
-                @for trouble in troubles { p.error { (visible::line(trouble)) } }
-                @if all.is_empty() { p.empty { "No Helm releases, or none that you may see." } }
+                @for trouble in troubles { p.error { (prose(trouble)) } }
+                @if all.is_empty() && troubles.is_empty() { p.empty { "No Helm releases, or none that you may see." } }
                 ul.list { @for ((name, namespace), clusters) in &all {
                     li {
                         span { a href=(address::release(namespace, name)) { (name) } " " span.small { "in " (namespace) } }
@@ -98,7 +98,7 @@ pub fn one(viewer: &Viewer, namespace: &str, name: &str, all: &Releases, forms: 
                 p.small { "Petrel upgrades and verifies one cluster before it requests the next upgrade." }
             }
             div id="live" data-refresh="20" {
-                @for trouble in &all.troubles { p.error { (visible::line(trouble)) } }
+                @for trouble in &all.troubles { p.error { (prose(trouble)) } }
                 @for found in &all.found { (on_cluster(found, forms)) }
             }
         },

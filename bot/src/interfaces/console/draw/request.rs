@@ -290,9 +290,8 @@ fn outcome(entry: &Entry) -> Option<RequestState> {
 }
 
 fn incident_link(incident: &Incident) -> Markup {
-    let names: Vec<&str> = incident.names.iter().map(String::as_str).collect();
     html! {
-        p { a href={ "/incidents/" (incident.id) } { (visible::line(&names.join(", "))) } }
+        p { a href={ "/incidents/" (incident.id) } { (visible::line(&incident.alert_names())) } }
         p.small { (visible::line(&incident.group.to_string())) }
     }
 }

@@ -9,6 +9,7 @@ use super::draw::parts::{cluster_badge, time};
 use super::draw::{icon, layout};
 use super::form::VerifiedForm;
 use super::problem::ErrorPage;
+use super::room::check_rate;
 use super::viewer::Viewer;
 use crate::{
     app::App,
@@ -137,6 +138,7 @@ pub(super) async fn add(
     headers: HeaderMap,
     VerifiedForm(viewer, add): VerifiedForm<NewPasskeyForm>,
 ) -> Result<Redirect, ErrorPage> {
+    check_rate(&app, &viewer, "")?;
     let (person, console) = (viewer.who().person, console(&app, &headers)?);
     let count = app.ledger.stored_passkeys(&person).await?;
     if add.new_id.len() > 1_400 {
@@ -233,6 +235,7 @@ pub(super) async fn approve(
     headers: HeaderMap,
     VerifiedForm(viewer, form): VerifiedForm<PasskeyApproval>,
 ) -> Result<Redirect, ErrorPage> {
+    check_rate(&app, &viewer, "")?;
     let view = readable(&app, &viewer, &id).await?;
     let request = view.request.id;
     let digest =
