@@ -22,8 +22,8 @@ use crate::secret::{HIDDEN, hide, hide_typed};
 use crate::{catalogue, cluster, gitops, identity, trace};
 use jiff::Timestamp;
 use ledger::{
-    Activity, Actor, Ask, Decision, Ledger, LedgerError, Person, Place, Plan, Refusal, Related, Request,
-    RequestFilter, RequestId, RequestState, Shown, Stored,
+    Activity, Actor, Ask, ConcurrencyLimit, Decision, Ledger, LedgerError, Person, Place, Plan, Refusal,
+    Related, Request, RequestFilter, RequestId, RequestState, Shown, Stored,
 };
 use regex::Regex;
 use serde_json::{Value, json};
@@ -34,8 +34,8 @@ use tracing::{Instrument, debug_span};
 
 /// The rule name in refusals of the external compliance check.
 pub(crate) const COMPLIANCE: &str = "compliance";
-/// Why the policy does not decide again about a stored request. Names no group, because others
-/// read it too.
+/// The refusal if the requester has lost a group since the request was stored.
+/// The text names no group, because other people read it too.
 pub(crate) const LOST_GROUPS: &str =
     "The requester has signed out or lost a group since the first request. Request the change again.";
 /// Maximum time for planning. People in a chat should not have to wait longer.
@@ -88,7 +88,11 @@ enum Unplanned {
     /// occupies the target.
     Declined(Refusal),
     /// The policy refuses every possible plan.
-    Refused(Explained),
+    Refused {
+        rule: String,
+        reason: String,
+        trace: Vec<String>,
+    },
     Ledger(LedgerError),
 }
 
@@ -165,7 +169,7 @@ impl Gate {
     async fn submit_as(
         &self,
         id: RequestId,
-        mut ask: Ask,
+        ask: Ask,
         related: &Related,
         now: Timestamp,
     ) -> Result<Submitted, LedgerError> {
@@ -174,17 +178,15 @@ impl Gate {
         if let Some(request) = self.ledger.request_by_key(&ask.key).await? {
             return Ok(Submitted::Request { request: Box::new(request), fresh: false });
         }
-        ask.line = hide_typed(&ask.line);
-        ask.why = ask.why.as_deref().map(hide_typed);
-        ask.ticket = ask.ticket.as_deref().map(hide_typed);
-        ask.target = cluster::exact(ask.target);
+        let mut ask = sanitize(ask);
         let policy = self.policy.current();
         let Some(who) = identity::who(&policy, &self.ledger, &ask.actor).await? else {
             return self.reject(&ask, Unplanned::Declined(stranger(&policy, &ask.actor)), now).await;
         };
         // The policy file and the linked identities say who the requester is, not the interface.
         ask.person = who.person.clone();
-        // Only a copy of a stored request has groups here, such as the next one of `--then`.
+        // `oidc_groups` is already set only in a copy of a stored request, such as the follow-up
+        // request of `--then`.
         if policy.has_lost_any(&who, &ask.oidc_groups) {
             let refusal = Refusal::Policy { reason: LOST_GROUPS.into() };
             return self.reject(&ask, Unplanned::Declined(refusal), now).await;
@@ -220,22 +222,35 @@ impl Gate {
             self.reject(&ask, Unplanned::Nothing(why), now).await?;
             return Ok(Submitted::Request { request: Box::new(request), fresh: false });
         }
+        let version = policy.version();
+        let new_request =
+            |decision| Request::new(id, ask.clone(), shown.clone(), decision, version.to_string(), now);
+        self.store(new_request, decision, &plan, &limits, related, &who).await
+    }
+
+    /// Stores the request that `new_request` makes from `decision`. If a concurrency limit is
+    /// reached, stores a refused request instead.
+    async fn store(
+        &self,
+        new_request: impl Fn(Decision) -> Request,
+        mut decision: Decision,
+        plan: &Plan,
+        limits: &[ConcurrencyLimit],
+        related: &Related,
+        who: &Who,
+    ) -> Result<Submitted, LedgerError> {
         loop {
-            let request =
-                Request::new(id, ask.clone(), shown.clone(), decision, policy.version().to_string(), now);
-            match self
-                .ledger
-                .submit(&request, &plan, &limits, related)
-                .instrument(debug_span!("store"))
-                .await?
-            {
+            let request = new_request(decision);
+            let stored =
+                self.ledger.submit(&request, plan, limits, related).instrument(debug_span!("store")).await?;
+            match stored {
                 Stored::New => return Ok(Submitted::Request { request: Box::new(request), fresh: true }),
                 Stored::Known(request) => {
                     return Ok(Submitted::Request { request: Box::new(request), fresh: false });
                 }
                 // Other requests have reached the limit since the counts were read.
                 // Store a refusal, because no limit applies to refused requests.
-                Stored::LimitReached(limit) => decision = refused_by(&limit, &who, &ask),
+                Stored::LimitReached(limit) => decision = refused_by(&limit, who, &request.ask),
                 Stored::OverBudget(most) => {
                     let reason = format!(
                         "An agent may make {most} requests per hour. Ask a person if this cannot wait."
@@ -328,7 +343,7 @@ impl Gate {
         policy: &Policy,
         now: Timestamp,
     ) -> Result<(), String> {
-        // A misspelt name would let people approve a pipeline that they started themselves.
+        // With a misspelt name, the person who started a pipeline could approve it.
         if let Some((parameter, name)) = definition.given(Kind::Person, &ask.parameters)
             && policy.person(&Person(name.into())).is_none()
         {
@@ -371,8 +386,9 @@ impl Gate {
         let asked = RequestFacts { who, ask, cluster_labels: cluster.labels(), activity: &activity, now };
         for target in action.changes(&ask.target, with_files) {
             let ask = &Ask { target, ..ask.clone() };
-            if let Some(explained) = policy.refuses_every_plan(RequestFacts { ask, ..asked }) {
-                return Err(Unplanned::Refused(explained));
+            let refusal = policy.refuses_every_plan(RequestFacts { ask, ..asked });
+            if let Some(Explained { decision: Decision::Refuse { rule, reason }, trace }) = refusal {
+                return Err(Unplanned::Refused { rule, reason, trace });
             }
         }
         let of_person = match identity::cluster_for(&who.person, policy, &cluster) {
@@ -424,10 +440,7 @@ impl Gate {
             Unplanned::NoPlan(why) => (hide(&why), None, Submitted::NoPlan(hide(&why))),
             Unplanned::Nothing(why) => (hide(&why), None, Submitted::Nothing(hide(&why))),
             Unplanned::Declined(refusal) => (refusal.to_string(), None, Submitted::Refused(refusal)),
-            Unplanned::Refused(Explained { decision, .. }) => {
-                let Decision::Refuse { rule, reason } = decision else {
-                    unreachable!("only a refusal needs no plan")
-                };
+            Unplanned::Refused { rule, reason, .. } => {
                 (reason.clone(), Some(rule), Submitted::Refused(Refusal::Policy { reason }))
             }
             Unplanned::Ledger(error) => return Err(error),
@@ -439,6 +452,15 @@ impl Gate {
         self.record_refusal("ask.rejected", &ask.actor, None, body, now).await?;
         Ok(submitted)
     }
+}
+
+/// Hides secrets in the typed texts of a request, and normalizes its target.
+fn sanitize(mut ask: Ask) -> Ask {
+    ask.line = hide_typed(&ask.line);
+    ask.why = ask.why.as_deref().map(hide_typed);
+    ask.ticket = ask.ticket.as_deref().map(hide_typed);
+    ask.target = cluster::exact(ask.target);
+    ask
 }
 
 /// Refuses a reason or a typed confirmation that is too long to store, even in the log of refusals.

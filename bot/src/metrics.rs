@@ -238,8 +238,8 @@ impl Metrics {
         self.intake.observe(took.as_secs_f64());
     }
 
-    /// Starts the series of `PetrelIntakeRefuses` at 0. Otherwise Prometheus could not tell the
-    /// first refusal after a restart from the one before it.
+    /// Sets an intake's counters for the alert `PetrelIntakeRefuses` to 0. Otherwise a counter
+    /// could be 1 both before and after a restart, and Prometheus would miss the new refusal.
     pub fn add_intake(&self, intake: &str) {
         for outcome in ["cluster", "malformed", "size", "slow"] {
             self.intake_refused.get_or_create(&FromIntake { intake: intake.into(), outcome }).inc_by(0);

@@ -256,7 +256,7 @@ pub fn start(app: &App, tasks: &TaskTracker) {
             concurrency: app.config.runner.concurrency,
             lease: app.config.runner.lease,
             stable_for: app.config.runner.stable_for,
-            // This is long enough to replace the token of a cluster.
+            // Ten minutes give an operator time to replace the token of a cluster.
             retry_refused_undo: Duration::from_secs(600),
         };
         let runner = Runner {

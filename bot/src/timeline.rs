@@ -4,7 +4,7 @@
 use crate::{
     access::guard::{self, Guard},
     app::App,
-    cards::draw,
+    cards::{Tone, draw},
     interfaces::console::address,
 };
 use actions::policy::{Access, Scope, Who};
@@ -61,8 +61,7 @@ pub struct TimelineSubject {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Moment {
     pub at: Timestamp,
-    /// The colour: `good`, `bad`, `waiting`, `working` or `neutral`.
-    pub tone: &'static str,
+    pub tone: Tone,
     pub text: String,
     /// The person who made the change, or the tool that `managedFields` names.
     pub by: Option<String>,
@@ -84,7 +83,7 @@ impl Moment {
     pub fn new(at: Timestamp, text: impl Into<String>, guard: Guard) -> Moment {
         Moment {
             at,
-            tone: "neutral",
+            tone: Tone::Neutral,
             text: text.into(),
             by: None,
             link: None,
@@ -190,8 +189,8 @@ impl App {
         Ok(shown)
     }
 
-    /// Returns the changes shortly before an incident, newest first. Like [`Guard::past`] on its
-    /// card, returns none unless `who` may read all changes around the incident.
+    /// Returns the changes shortly before an incident, newest first. Returns none unless `who` may
+    /// read all changes around the incident. [`Guard::past`] applies the same rule to the card.
     pub async fn changes_before_for(
         &self,
         who: &Who,
@@ -346,21 +345,11 @@ async fn changes(
         let is_known = requests.iter().any(|request| version.request == Some(request.id));
         !is_known && !version.changes.is_empty()
     });
-    for version in versions {
-        let is_release = is_release(&version);
-        let target =
-            Target { namespace: Some(version.namespace), ..subject.target(&version.kind, &version.name) };
-        let changes = in_one_line(&version.changes);
-        let is_subject = subject.is(&target.kind, &target.name);
-        let text = if is_subject { changes } else { format!("{} {}: {changes}", target.kind, target.name) };
-        found.push(Moment {
-            by: Some(version.manager).filter(|manager| !manager.is_empty()),
-            link: address::target(&target).filter(|_| !is_subject),
-            read: Some(target.clone()),
-            is_release,
-            ..Moment::new(version.at, text, Access::describe(&target).into())
-        });
-    }
+    found.extend(
+        versions
+            .iter()
+            .map(|version| Moment { is_release: is_release(version), ..of_version(subject, version) }),
+    );
     if !nodes.is_empty() {
         let mut events = ledger.cluster_events(&search(subject, Some(""), since)).await?;
         events.retain(|event| event.kind == "Node" && nodes.contains(&event.name));
@@ -368,6 +357,21 @@ async fn changes(
     }
     found.retain(|moment| moment.at >= since);
     Ok(found)
+}
+
+/// Returns the line for a change that belongs to none of the timeline's requests.
+fn of_version(subject: &TimelineSubject, version: &ObjectVersion) -> Moment {
+    let namespace = Some(version.namespace.clone());
+    let target = Target { namespace, ..subject.target(&version.kind, &version.name) };
+    let changes = in_one_line(&version.changes);
+    let is_subject = subject.is(&target.kind, &target.name);
+    let text = if is_subject { changes } else { format!("{} {}: {changes}", target.kind, target.name) };
+    Moment {
+        by: Some(version.manager.clone()).filter(|manager| !manager.is_empty()),
+        link: address::target(&target).filter(|_| !is_subject),
+        read: Some(target.clone()),
+        ..Moment::new(version.at, text, Access::describe(&target).into())
+    }
 }
 
 /// Joins the descriptions of changes. Omits changed annotations if anything else has changed. The
@@ -414,7 +418,7 @@ async fn new_messages(
     let known = Messages::read(ledger.log_messages(&place_of(&cluster, namespace, name)).await?);
     let access = Access { query: "logs".into(), cluster, scope: Scope::of(Some(namespace)) };
     let moment = |message: &LogMessage| Moment {
-        tone: if message.is_error { "bad" } else { "neutral" },
+        tone: if message.is_error { Tone::Bad } else { Tone::Neutral },
         read: Some(subject.target(kind, name)),
         ..Moment::new(message.first, format!("New log message: {}", message.text), access.clone().into())
     };
@@ -431,14 +435,14 @@ fn search(subject: &TimelineSubject, namespace: Option<&str>, since: Timestamp) 
 }
 
 /// Returns the colour of a request.
-fn tone(request: &Request) -> &'static str {
+fn tone(request: &Request) -> Tone {
     match request.state {
-        RequestState::Awaiting | RequestState::Approved => "waiting",
-        RequestState::Succeeded if request.ask.break_glass => "neutral",
-        RequestState::Succeeded => "good",
-        RequestState::Running | RequestState::Verifying => "working",
-        RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => "bad",
-        _ => "neutral",
+        RequestState::Awaiting | RequestState::Approved => Tone::Waiting,
+        RequestState::Succeeded if request.ask.break_glass => Tone::Neutral,
+        RequestState::Succeeded => Tone::Good,
+        RequestState::Running | RequestState::Verifying => Tone::Working,
+        RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => Tone::Bad,
+        _ => Tone::Neutral,
     }
 }
 
@@ -469,10 +473,10 @@ fn of_incident(incident: &Incident) -> Vec<Moment> {
     };
     match incident.end.as_ref().zip(incident.ended_at()) {
         Some((end, at)) => vec![
-            moment(at, "good", &draw::incident_end(end).to_lowercase()),
-            moment(incident.times.began, "bad", "began"),
+            moment(at, Tone::Good, &draw::incident_end(end).to_lowercase()),
+            moment(incident.times.began, Tone::Bad, "began"),
         ],
-        None => vec![moment(incident.times.began, "bad", "open")],
+        None => vec![moment(incident.times.began, Tone::Bad, "open")],
     }
 }
 
@@ -492,7 +496,7 @@ fn of_events(events: Vec<ClusterEvent>) -> Vec<Moment> {
         let text = format!("{reason} of {} {name}: {message}", kind.to_lowercase());
         let access = Access { query: "events".into(), cluster: cluster.clone(), scope };
         Moment {
-            tone: if event.warning { "bad" } else { "neutral" },
+            tone: if event.warning { Tone::Bad } else { Tone::Neutral },
             link: address::object(&cluster, namespace.as_deref(), &kind, &name),
             read: Some(Target { cluster, namespace, kind: "Event".into(), name: String::new(), uid: None }),
             ..Moment::new(event.last, text, access.into())

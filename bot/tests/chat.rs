@@ -127,7 +127,7 @@ async fn a_query_without_a_namespace_gets_a_suggestion_that_the_person_may_run()
     { name = "guests read no logs", action = "query", decide = "refuse",
       when = '"guests" in actor.groups && action == "logs"' },
     { name = "oncall reads only the shop", action = "query", decide = "refuse",
-      when = '"oncall" in actor.groups && target.namespace != "shop"' },"#;
+      when = '"oncall" in actor.groups && action != "clusters" && target.namespace != "shop"' },"#;
     let config = ROOM.replace("namespace = \"shop\"\n", "");
     let env = Environment::under(&POLICY.replace("rule = [", rules), "chat_namespace", &config).await;
     env.is_known().await;

@@ -155,8 +155,8 @@ async fn merge(host: &str) {
     let said = env.post("ann", &format!("pull-request {}", card.request.unwrap().short())).await.unwrap();
     assert!(said.contains("The pull request was merged"), "{said}");
 
-    // Only a merge from this repository into the branch of the request counts, even if the other
-    // branch has a `[[git]]` too.
+    // A merge counts only if it comes from this repository and goes into the request's branch. A
+    // merge into another branch does not count, even if that branch has a `[[git]]` too.
     let main = env.app.config.git[0].clone();
     let mut staging = main.clone();
     staging.branch = "staging".into();

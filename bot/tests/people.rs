@@ -86,7 +86,8 @@ async fn a_linked_identity_is_the_same_person_and_has_no_second_vote() {
 async fn a_stolen_code_is_noticed_links_no_further_identities_and_is_undone_with_one_command() {
     let env = Environment::new("people_thief").await;
     let code = code(&env, "console:bob").await;
-    // Eve, who is in the policy file, has read the code and uses it. This makes the code invalid.
+    // Eve, who is in the policy file, has read bob's code and types it. Her attempt invalidates the
+    // code.
     let eve = types(&env, "console:eve", &format!("petrel people LINK {code}")).await;
     assert!(eve.contains("You are eve already"), "{eve}");
     assert!(types(&env, NEW, &format!("people link {code}")).await.contains("was not linked"));

@@ -80,8 +80,8 @@ async fn a_runbook_in_the_folder_is_a_command_that_is_approved_and_runs() {
     assert_eq!(env.replicas(), before + 1);
 }
 
-/// Waits for the request's own card in this status. Ignores the message about a question, which
-/// only links to it.
+/// Waits until the request's card has this status. Ignores the separate message that announces a
+/// question and links to the card.
 async fn own_card(env: &Environment, status: &str) -> Card {
     eventually(&format!("the request's card in {status}"), async || {
         let mut cards = env.cards("ops", "ann").await.into_iter();

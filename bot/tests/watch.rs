@@ -77,7 +77,7 @@ impl Shop {
 
     async fn look(&mut self, hours: i64) {
         let now = self.begun + SignedDuration::from_hours(hours);
-        watch::look(&self.watcher, &mut self.watching, now).await.unwrap();
+        watch::check_all(&self.watcher, &mut self.watching, now).await.unwrap();
     }
 
     fn hpa(&self) -> Value {
@@ -138,7 +138,7 @@ async fn approved_floors_are_set_when_they_are_due_and_restored_at_the_end() {
     assert_eq!(shop.requests("floor").await.len(), 3, "once each");
     assert_eq!(shop.requests("floor").await[0].ask.actor.as_str(), "forecast:checkout");
     // The schedule ends before 24 hours have passed since the change.
-    watch::look(&shop.watcher, &mut shop.watching, floors.last().unwrap().0).await.unwrap();
+    watch::check_all(&shop.watcher, &mut shop.watching, floors.last().unwrap().0).await.unwrap();
     shop.until_floor(2).await;
     shop.floors_succeeded().await;
     shop.env.titled("ops", "ann", "within all limits").await;

@@ -81,8 +81,8 @@ fn cpu_seconds(start: Instant) -> f64 {
     nanoseconds.map_or_else(|| start.elapsed().as_secs_f64(), |n| n / 1e9)
 }
 
-/// Prints and returns the mean milliseconds of a run. Choose `runs` so that all runs together take
-/// a few milliseconds, because the kernel's counter is not more precise.
+/// Prints and returns the mean time of a run in milliseconds. The kernel's CPU time counter is
+/// coarse, so choose `runs` such that all runs together take at least a few milliseconds.
 fn measure(what: &str, runs: usize, mut run: impl FnMut()) -> f64 {
     let clock = Instant::now();
     let start = cpu_seconds(clock);
@@ -106,8 +106,7 @@ fn speed() {
     let fitted = Model::fit(&series, &options).expect("a model");
     let (mut model, mut newest) = (fitted.clone(), values[..90].iter());
     measure("one more value and the next forecast", 5000, || {
-        // Start again from the first fit before the model refits itself,
-        // because a refit does not count here.
+        // This figure excludes refits, so go back to the first fit before a refit is due.
         let Some(&value) = newest.next() else {
             (model, newest) = (fitted.clone(), values[..90].iter());
             return;

@@ -118,7 +118,8 @@ pub struct Errors {
     /// Undefined if all actual values are zero.
     pub wape: Option<f64>,
     /// Mean absolute scaled error (Hyndman and Koehler 2006): the mean absolute error divided by
-    /// that of the seasonal naive method on the earlier history. Undefined if the latter is zero.
+    /// the error of the seasonal naive method on the earlier history. Undefined if that method has
+    /// no error.
     pub mase: Option<f64>,
 }
 

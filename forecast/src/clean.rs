@@ -8,7 +8,7 @@ use ndarray::{Array1, ArrayView1, Zip, s};
 const NEIGHBOURS: usize = 5;
 /// A spike differs from its neighbours by at least this many robust standard deviations.
 const SPIKE: f64 = 6.0;
-/// Maximum share of values to remove as spikes. Above this share, none are removed.
+/// Maximum share of values to remove as spikes. If more values look like spikes, none are removed.
 const MAX_SPIKES: f64 = 0.03;
 
 /// Fills gaps (NaN) by linear interpolation. A gap at the start or end gets the nearest value.

@@ -13,8 +13,8 @@ const REFIT: usize = 10;
 /// A series is too random to forecast if its backtest error exceeds this share of the load, and the
 /// forecast is hardly better than the median (see `GUESS`).
 const RANDOM: f64 = 0.9;
-/// A forecast is hardly better than always predicting the median if the median's error is less than
-/// this multiple of the forecast's error.
+/// The forecast counts as hardly better than a guess if always predicting the median gives less
+/// than `GUESS` times the forecast's error.
 const GUESS: f64 = 1.05;
 
 /// A forecasting model that can be updated when its series grows.
@@ -119,7 +119,7 @@ impl Model {
     }
 }
 
-/// Replaces non-finite values by gaps. Replaces negative values by zero if they are impossible.
+/// Replaces a non-finite value by a gap. With `non_negative`, replaces a negative value by zero.
 fn checked(value: f64, non_negative: bool) -> f64 {
     match value {
         value if !value.is_finite() => f64::NAN,
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
     use std::time::{Duration, Instant};
 
-    /// Returns the shortest duration of three runs, because other processes affect it least.
+    /// Returns the shortest duration of three runs. Other processes have disturbed that run least.
     fn time(mut run: impl FnMut()) -> Duration {
         let once = |_| {
             let start = Instant::now();

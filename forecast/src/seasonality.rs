@@ -22,7 +22,7 @@ const MAX_POINTS: usize = 20_160;
 /// `WEAK` for the lengths in `COMMON`, and `STRONG` for others.
 const WEAK: f64 = 2.5;
 const STRONG: f64 = 5.0;
-/// A multiple of a period replaces the period if its autocorrelation is higher by at least this.
+/// How much higher the autocorrelation at a multiple of a period must be to replace that period.
 const BETTER: f64 = 0.08;
 /// Common season lengths: the number of steps in an hour, a day, a week or a year.
 /// They need weaker evidence than others.
@@ -64,8 +64,8 @@ fn calendar(step: Duration) -> impl Iterator<Item = usize> {
     })
 }
 
-/// Detects up to two seasons: the shortest one,
-/// and a longer one that is a multiple of it or has a common length.
+/// Detects up to two seasons: the shortest one and a longer one. The longer one must be a multiple
+/// of the shortest, or have a length in `COMMON`.
 fn detect(values: ArrayView1<'_, f64>) -> Vec<usize> {
     let values = tamed(values.slice(s![values.len().saturating_sub(MAX_POINTS)..]));
     if values.iter().all(|v| *v == 0.0) {

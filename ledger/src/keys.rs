@@ -91,8 +91,8 @@ impl Keys {
         hmac::verify(&key.sign, &message(kind, fields), &tag).is_ok()
     }
 
-    /// Whether the key file has the key that this signature names. True if the signature names
-    /// none.
+    /// Whether the key file contains the key whose id is in this signature. Also true if the
+    /// signature contains no key id.
     pub fn has_key_of(&self, signature: &str) -> bool {
         signature.split_once(':').is_none_or(|(id, _)| self.key(id).is_some())
     }

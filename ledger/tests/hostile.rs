@@ -242,7 +242,7 @@ async fn a_character_that_the_database_cannot_read_does_not_stop_other_alerts() 
     // This statement reads JSON fields of all waiting events.
     let active = ledger.active_reports("prod", "watch/prod").await.unwrap();
     assert_eq!(active[0].labels["says"], "a\u{fffd}b");
-    // An end counts before it is applied to incidents.
+    // An event that resolves the alert counts even before it is applied to incidents.
     let mut event = active[0].clone();
     event.state = ledger::event::State::Resolved;
     ledger.receive_events("watch/prod", &[NewEvent { key: "end".into(), event }], NOW).await.unwrap();

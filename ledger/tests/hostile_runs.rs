@@ -205,7 +205,7 @@ async fn verification_names_requests_that_ended_only_in_the_database() {
         let what = format!("its state is {state}, but the audit log has another state");
         expected.push(Fault::Unexplained { request: id, what });
     }
-    // A matching entry does not explain a denial.
+    // A denial needs a signed vote. A log entry with the same state is not enough.
     let id = submitted(&ledger, "forged", needs(1)).await.id;
     let denial = format!(
         r#"update request set state = 'denied', expires_at = null where id = '{id}';

@@ -56,7 +56,7 @@ async fn a_run_that_asks_is_free_again_after_the_first_answer_to_this_question()
     assert!(matches!(answer(&retry, &question(3)).await, Decided::Accepted(_)));
     let late = answer(&given("cat", RunChoice::Skip), &question(3)).await;
     assert!(matches!(late, Decided::Refused(_)), "{late:?}");
-    // The refused answer may still hold the lock of the run for a moment.
+    // The transaction of the refused answer may still hold the lock of the run for a moment.
     let claim = eventually("a worker to claim the run", async || {
         ledger.claim_runs("w2", LEASE, 1, at(4)).await.unwrap().pop()
     })

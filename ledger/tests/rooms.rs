@@ -84,7 +84,8 @@ async fn a_busy_room_does_not_delay_other_rooms() {
 async fn a_card_may_be_posted_unless_every_earlier_claim_posted_nothing() {
     let (ledger, _) = fresh("unposted").await;
     ledger.post("a", &place("A"), None, &json!("a")).await.unwrap();
-    // The outcome of the third claim is unknown. Later claims cannot remove that doubt.
+    // The outcome of the third claim is unknown. So the card may be posted, even if later claims
+    // post nothing.
     let claims = [(false, true), (false, true), (false, false), (true, true), (true, true)];
     for (may_be_posted, posts_nothing) in claims {
         let delivery = claim(&ledger, Take::of(1)).await.remove(0);

@@ -97,7 +97,7 @@ fn has_digit(word: &[u8]) -> bool {
     word.iter().any(u8::is_ascii_digit)
 }
 
-/// Hashes a message without its words that contain digits.
+/// Hashes a message, ignoring words that contain digits.
 fn shape(line: &[u8]) -> u64 {
     line.split(|byte| *byte == b' ').fold(0, |shape: u64, word| {
         let (hash, has_digit) = word.iter().fold((0_u64, false), |(hash, has_digit), byte| {

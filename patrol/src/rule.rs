@@ -77,8 +77,8 @@ pub struct After {
 /// When matching records cause a finding.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum When {
-    /// After `count` records within a time.
-    /// Records with different values of the fields `per` are counted separately.
+    /// When `count` records match within the time `within`. Records with different values of the
+    /// fields `per` are counted separately.
     Seen { count: u32, within: Duration, per: Vec<String> },
     /// If no record matches for this time.
     Missing(Duration),

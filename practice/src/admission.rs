@@ -96,8 +96,8 @@ fn concerns(rule: &Value, resource: &Resource, subresource: &str, operation: &st
         && has("apiVersions", &resource.version)
 }
 
-/// Returns whether the webhook's `namespaceSelector` matches.
-/// It always matches objects without a namespace.
+/// Returns whether the webhook's `namespaceSelector` matches. Objects without a namespace always
+/// match.
 fn selects(store: &Store, hook: &Value, namespace: &str) -> bool {
     let selector = at(hook, &["namespaceSelector"]);
     if namespace.is_empty() || selector.is_null() {

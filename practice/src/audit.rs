@@ -85,7 +85,7 @@ impl Trail {
             .create(true)
             .append(true)
             .open(path)
-            .with_context(|| format!("open the audit file {}", path.display()))?;
+            .with_context(|| format!("cannot open the audit file {}", path.display()))?;
         self.files.push(file);
         Ok(())
     }

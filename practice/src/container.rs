@@ -16,7 +16,7 @@ use std::time::Duration;
 const BEHAVIOUR: &str = "practice.petrel.dev/behaviour";
 /// A slow pod takes this many times longer to start than other pods.
 const SLOW: u32 = 20;
-/// The minimum start time that is multiplied by [`SLOW`].
+/// The start time of a slow pod is at least [`SLOW`] times this duration.
 const SLOW_AT_LEAST: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -103,7 +103,8 @@ pub fn is_restarted(pod: &Value) -> bool {
     text(pod, &["spec", "restartPolicy"]) == "OnFailure"
 }
 
-/// Returns whether the command of a Job's pod fails. Results that a test defines have precedence.
+/// Returns whether a Job's pod fails by default: its command or a variable contains `exit 1`. A
+/// test can define another result.
 pub fn fails(pod: &Value) -> bool {
     let words = |container: &Value| -> Vec<Value> {
         let variables = list(container, &["env"]).iter().map(|variable| &variable["value"]);

@@ -23,7 +23,7 @@ pub struct Executed {
     pub code: i32,
 }
 
-/// The result of commands that contain a text, in the format of the admin API.
+/// Defines the result of all commands that contain a given text, in the format of the admin API.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Scripted {

@@ -19,7 +19,8 @@ pub struct Faults {
     refuse: watch::Sender<bool>,
 }
 
-/// Annotation on a Node that simulates a fault of this node. The other faults do not depend on it.
+/// Annotation that simulates a fault of a Node, such as `node-not-ready` or `node-pressure`. It
+/// works independently of the other faults in this module.
 pub(crate) const STAGED: &str = "practice.petrel.dev/fault";
 
 /// A request to the admin API that changes the active faults. Missing fields change nothing.
@@ -36,8 +37,8 @@ pub struct FaultRequest {
     pub fail_share: Option<f64>,
     /// Number of mutating calls that take effect, but whose connection breaks instead of an answer.
     pub drop_answers: Option<u32>,
-    /// Refuses all connections for this time.
-    /// The fault ends by itself, because the admin API is unreachable too.
+    /// Refuses all connections for this time. The fault needs a time limit, because the admin API
+    /// is unreachable too and cannot end it.
     pub refuse_for_ms: Option<u64>,
     /// Closes all open watches.
     pub drop_watches: bool,

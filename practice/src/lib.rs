@@ -125,7 +125,7 @@ impl Practice {
         }
         seed::system(&mut state.store, config.nodes);
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, config.port));
-        let listener = server::listen(address).with_context(|| format!("listen on {address}"))?;
+        let listener = server::listen(address).with_context(|| format!("cannot listen on {address}"))?;
         let address = listener.local_addr()?;
         let cluster = Cluster::new(config.name, address.to_string(), config.speed, token, state);
         let tasks = [
@@ -205,14 +205,15 @@ impl Practice {
         self.cluster.lock().trail.entries()
     }
 
-    /// Also appends the audit log to this file as JSON lines, each before the call is answered.
+    /// Also appends the audit log to this file as JSON lines. Each entry is written before its call
+    /// is answered.
     pub fn audit_to(&self, path: &Path) -> anyhow::Result<()> {
         self.cluster.lock().trail.write_to(path)
     }
 
-    /// Sets the function that returns the results of commands in containers and of Jobs. If it
-    /// returns `None`, a command does not exist, and a Job succeeds unless its command contains
-    /// `exit 1`.
+    /// Sets the function that returns the results of commands in containers and of Jobs. For a
+    /// command, `None` means that the program does not exist. For a Job, `None` means success,
+    /// unless its command contains `exit 1`.
     pub fn on_exec(&self, run: impl Fn(&Exec) -> Option<Executed> + Send + Sync + 'static) {
         self.cluster.programs.set(run);
     }

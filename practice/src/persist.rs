@@ -7,7 +7,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
-/// Maximum length of the log in bytes. Then a new snapshot replaces it.
+/// When the log reaches this length in bytes, a new snapshot replaces it.
 const FOLD_AT: u64 = 64 << 20;
 
 /// The open log of changes. It has no buffer, so all changes survive if the process is killed.
@@ -33,7 +33,8 @@ impl Log {
 
 /// Loads the cluster that is stored in `folder`. Stores later changes there too.
 pub(crate) fn open(store: &mut Store, folder: &Path) -> anyhow::Result<()> {
-    std::fs::create_dir_all(folder).with_context(|| format!("make the folder {}", folder.display()))?;
+    std::fs::create_dir_all(folder)
+        .with_context(|| format!("cannot make the folder {}", folder.display()))?;
     let mut objects = std::collections::BTreeMap::new();
     let mut version = 0;
     for file in ["snapshot.jsonl", "changes.jsonl"] {
@@ -72,22 +73,22 @@ pub(crate) fn fold_if_long(store: &mut Store) {
 
 fn fold(store: &mut Store, folder: &Path) -> anyhow::Result<()> {
     let fresh = folder.join("snapshot.new");
-    let mut out = BufWriter::new(File::create(&fresh).context("write the snapshot")?);
-    // Write the current version into the first line.
-    // If the last change was a deletion, no object has this version.
+    let mut out = BufWriter::new(File::create(&fresh).context("cannot write the snapshot")?);
+    // Write the current version into the first line. It cannot be derived from the objects, because
+    // the last change may have been a deletion.
     writeln!(out, "{}", json!({"table": "", "version": store.version()}))?;
     for (table, object) in store.everything() {
         let line = json!({"table": &**table, "version": 0, "namespace": crate::object::namespace(object), "name": crate::object::name(object), "object": &**object});
         writeln!(out, "{line}")?;
     }
-    out.into_inner().context("write the snapshot")?.sync_all()?;
+    out.into_inner().context("cannot write the snapshot")?.sync_all()?;
     std::fs::rename(&fresh, folder.join("snapshot.jsonl")).context("replace the snapshot")?;
     let file = OpenOptions::new()
         .create(true)
         .write(true)
         .truncate(true)
         .open(folder.join("changes.jsonl"))
-        .context("start the log of changes")?;
+        .context("cannot start the log of changes")?;
     store.log = Some(Log { folder: folder.to_owned(), file, bytes: 0 });
     Ok(())
 }
@@ -95,13 +96,14 @@ fn fold(store: &mut Store, folder: &Path) -> anyhow::Result<()> {
 /// Returns the text of a file in the folder.
 /// If the file does not exist, writes the result of `make` into it.
 pub(crate) fn kept(folder: &Path, file: &str, make: impl FnOnce() -> String) -> anyhow::Result<String> {
-    std::fs::create_dir_all(folder).with_context(|| format!("make the folder {}", folder.display()))?;
+    std::fs::create_dir_all(folder)
+        .with_context(|| format!("cannot make the folder {}", folder.display()))?;
     let path = folder.join(file);
     match std::fs::read_to_string(&path) {
         Ok(text) => Ok(text),
         Err(_) => {
             let text = make();
-            std::fs::write(&path, &text).with_context(|| format!("write {}", path.display()))?;
+            std::fs::write(&path, &text).with_context(|| format!("cannot write {}", path.display()))?;
             Ok(text)
         }
     }

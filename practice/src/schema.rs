@@ -98,8 +98,8 @@ pub(crate) fn key_default(key: &str) -> Option<&'static str> {
     (key == "protocol").then_some("TCP")
 }
 
-/// Returns whether a field exists in every object of the built-in types. `managedFields` lists only
-/// the children of such a field, not the field itself.
+/// Returns whether the built-in types always contain this field. `managedFields` lists only the
+/// children of such a field, not the field itself.
 pub(crate) fn always_there(field: &str) -> bool {
     matches!(
         field,

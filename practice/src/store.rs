@@ -176,8 +176,8 @@ impl Store {
             .collect()
     }
 
-    /// Stores the new state of an object, or deletes the object, with the next version.
-    /// All changes go through this function.
+    /// Stores the new state of an object, or deletes the object. Each change gets the next version
+    /// number. All changes go through this function.
     pub fn commit(&mut self, resource: &Resource, old: Option<Arc<Value>>, new: Option<Value>) -> Arc<Value> {
         self.version += 1;
         let version = self.version;

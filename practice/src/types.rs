@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::resource::Resource;
 use serde_json::Value;
 
-/// Maps whose fields are checked too.
+/// Fields that must be maps, and whose own fields are checked too.
 const STRUCTS: [&str; 5] = ["metadata", "spec", "status", "template", "jobTemplate"];
 /// Maps whose content is not checked, because users choose the keys or the fields rarely matter.
 const MAPS: [&str; 8] = [
@@ -36,7 +36,7 @@ const LISTS: [&str; 10] = [
 pub(crate) fn check(resource: &Resource, body: &Value) -> Result<(), Failure> {
     let misfit = match body.as_object() {
         None => Some((String::new(), body, "struct")),
-        // Custom resources can have any other fields.
+        // For custom resources, check only `metadata`. Their other fields can have any type.
         Some(_) if resource.custom => {
             body.get("metadata").filter(|part| !part.is_null()).and_then(|part| fitting("metadata", part, ""))
         }
@@ -72,8 +72,8 @@ fn fitting<'a>(field: &str, value: &'a Value, way: &str) -> Option<Misfit<'a>> {
         Value::Object(_) if STRUCTS.contains(&field) => inside(value, &here),
         Value::Object(_) if MAPS.contains(&field) => None,
         Value::Array(entries) if LISTS.contains(&field) => entries.iter().find_map(|entry| match entry {
-            // Check only the fields of containers.
-            // In a condition, for example, `status` is a string.
+            // Look inside list entries only if they are containers. Other entries follow other
+            // rules: in a condition, for example, `status` is a string.
             Value::Object(_) if field.ends_with("ontainers") => inside(entry, &here),
             Value::Object(_) => None,
             other => Some((here.clone(), other, "struct")),

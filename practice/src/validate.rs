@@ -13,7 +13,8 @@ const LABEL: &str = "a lowercase RFC 1123 label must consist of lower case alpha
 const LABEL_VALUE: &str = "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')";
 const NOT_NEGATIVE: &str = "must be greater than or equal to 0";
 
-/// Returns the errors in an object. [`change`] compares it with its previous state.
+/// Returns the errors in an object, regardless of its previous state. [`change`] checks the
+/// differences from that state.
 pub(crate) fn object(resource: &Resource, new: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     metadata(resource, new, &mut causes);

@@ -89,7 +89,7 @@ async fn an_exceeded_deadline_stays_with_the_new_generation_until_the_next_rollo
         let generation = fixed.metadata.generation;
         let watched = WatchParams::default().timeout(20).disable_bookmarks();
         let mut events = pin!(deployments.watch(&watched, &fixed.resource_version().unwrap()).await.unwrap());
-        // The reason of the condition `Progressing` after each write of the new generation.
+        // Collect the reason of the condition `Progressing` from each update of the new generation.
         let mut reasons: Vec<String> = Vec::new();
         while reasons.last().is_none_or(|reason| reason != "NewReplicaSetAvailable") {
             let WatchEvent::Modified(seen) = events.try_next().await.unwrap().unwrap() else { continue };

@@ -22,7 +22,8 @@ use tokio::process::{Child, Command};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-/// Extra time after the deadline, if the outer process hangs in a mount of a dead file server.
+/// How long to wait for the outer process after the deadline. It can hang, for example on a mount
+/// of a dead file server.
 const EXTRA_TIME: Duration = Duration::from_secs(5);
 /// How long to wait for output after the script has ended.
 const OUTPUT_DELAY: Duration = Duration::from_millis(500);
@@ -129,8 +130,8 @@ impl Sandbox {
             next.prepare();
         });
         self.check_required(&setup)?;
-        // At the output limit, a closed pipe or socket ends the script.
-        // Report the output limit as the reason anyway.
+        // At the output limit, we end the script by closing a pipe or the socket. Report the limit
+        // as the reason, whichever way the script ended.
         let ended = if stdout.truncated || stderr.truncated { ScriptEnd::Output } else { ended };
         Ok(RunReport {
             ended,

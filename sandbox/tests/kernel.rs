@@ -57,8 +57,8 @@ async fn every_namespace_is_a_new_one() {
         let ours = fs::read_link(&link).expect("our namespace").display().to_string();
         let its = sh(&all_layers(), &format!("readlink {link}")).await.stdout.text();
         assert!(its.starts_with(name) && its.trim() != ours, "{layer}: {its}");
-        // Without a pid namespace there is no /proc to read.
-        // Other namespaces need the user namespace.
+        // Two layers cannot be switched off for this comparison. Without the pid namespace, there
+        // is no /proc to read. Without the user namespace, the other namespaces are missing too.
         if !matches!(layer, Layer::PidNamespace | Layer::UserNamespace) {
             let shared = sh(&without(&[layer]), &format!("readlink {link}")).await.stdout.text();
             assert_eq!(shared.trim(), ours, "{layer}");

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 pub struct Limit {
     /// Size of the token bucket: the most calls in one burst.
     pub burst: f64,
-    /// Number of further calls per second.
+    /// Number of tokens that the bucket regains per second. Each call takes one.
     pub per_second: f64,
 }
 

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const IMAGE: &str = "registry.example/shop/app:1.0";
-/// Label of namespaces that tests create in a real cluster. Its value is a Unix time. After this
-/// time, the test must have been killed, so another test run may delete the namespace.
+/// Label of namespaces that tests create in a real cluster. Its value is a Unix time. A namespace
+/// that still exists after this time is left over from a killed test, so other tests may delete it.
 pub const EXPIRES: &str = "petrel-test-expires";
 const LONGEST_TEST_S: i64 = 2 * 60 * 60;
 

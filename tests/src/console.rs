@@ -52,7 +52,7 @@ impl Console {
         ];
         let answer = self.http.post(format!("{}/say", self.base)).form(&form).send().await?;
         ensure!(answer.status().is_success(), "say '{line}': {}", answer.status());
-        // The page after the form contains private answers, which are not in the room.
+        // A private answer appears only on the page that the form returns, not in the room.
         let page = answer.text().await?;
         let whisper = page.split_once("data-whisper").and_then(|(_, whisper)| whisper.split("</li>").next());
         if let Some(whisper) = whisper.filter(|text| !is_placeholder(text)) {

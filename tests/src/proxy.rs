@@ -176,7 +176,8 @@ async fn forward(client: TcpStream, socket: PathBuf, shared: Arc<Shared>) -> Res
             let (kind, body) = message(&mut from_server).await?;
             match kind {
                 b'E' => talk.lock().unwrap().committing = None,
-                // After `ReadyForQuery`, a statement outside of a transaction is durable too.
+                // `ReadyForQuery`: a pending commit is now durable, including the implicit commit
+                // of a statement outside of a transaction.
                 b'Z' => {
                     let (committed, pid) = {
                         let mut talk = talk.lock().unwrap();

@@ -66,7 +66,8 @@ impl Floors {
         self.0[self.last()].0
     }
 
-    /// Returns false if the minimum is not in the schedule, because somebody else has set it.
+    /// Returns true if a step of the schedule has this minimum.
+    /// Otherwise, somebody else has set the minimum.
     pub(crate) fn has(&self, replicas: &Value) -> bool {
         self.0.iter().any(|floor| *replicas == floor.1)
     }

@@ -112,8 +112,8 @@ pub(crate) async fn study(
     let mut proposal = answered.await.map_err(|_| {
         NoStudy::Invalid("Petrel failed to compute the proposal; please report this as a bug".into())
     })??;
-    // If scaling on demand is best, the proposal equals the current autoscaler.
-    // The current minimum can still be too low.
+    // If scaling on demand is best, the proposal equals the current autoscaler, whose minimum can
+    // be below `least`.
     let proposed = &mut proposal.proposed;
     proposed.min = proposed.min.max(least);
     proposed.max = proposed.max.max(proposed.min);

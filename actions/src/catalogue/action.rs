@@ -31,8 +31,8 @@ pub trait Action: Send + Sync {
         vec![target.clone()]
     }
 
-    /// Returns true if the request means "go back one step".
-    /// After another change, this would mean a different state, so Petrel does not plan it again.
+    /// Returns true if the request means "go back one step". After another change, going back leads
+    /// to a different state. Petrel then ends the request instead of replacing its plan.
     fn goes_back(&self, _parameters: &Value) -> bool {
         false
     }
@@ -96,7 +96,8 @@ pub struct PlanContext<'a> {
     /// The time that the plan uses for timestamps.
     pub at: Timestamp,
     /// Fails if the requester may not run a query, such as `describe`, in the target's cluster.
-    /// Actions that read other objects must call it, because the plan shows them (G13).
+    /// An action must call this function before it reads objects besides the target, because the
+    /// plan shows those objects (G13).
     pub may_read: &'a (dyn Fn(&Access) -> Result<(), String> + Sync),
     /// The person who asks for the change.
     pub person: &'a Person,

@@ -181,7 +181,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         let differs =
             |at: &str| before.as_ref().is_some_and(|before| before.pointer(at) != after.pointer(at));
         let pods = ["/spec/template", "/spec/jobTemplate", "/spec/containers", "/spec/initContainers"];
-        // With access to the node, even a new schedule is dangerous.
+        // If the pods have access to their node, every change of the spec is dangerous, even a new
+        // schedule of a CronJob.
         pods.into_iter().any(differs) || differs("/spec") && !node_access(after).is_empty()
     };
     let is_high = |change: &ObjectChange| {

@@ -154,7 +154,8 @@ impl Definition {
             let here = self.parameters.iter().filter(move |one| one.place == place);
             here.flat_map(move |one| one.written(&parameters[one.key()]))
         };
-        // A value that looks like an option goes after `--`. Only a change such as `-1` needs none.
+        // A value that looks like an option goes after `--`.
+        // A relative number such as `-1` needs no `--`.
         let is_like_option = |one: &Parameter| {
             one.place == ParameterPosition::AfterTarget
                 && one.kind != Kind::Change

@@ -69,8 +69,9 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                 Err(why) => blast.notes.push(format!("the number of pods of its workload is unknown: {why}")),
             }
             if WORKLOADS.contains(&workload.kind.as_str()) {
-                // An empty dry run makes the cluster warn if it would refuse the new pod.
-                // Petrel may lack the right for it, which must not prevent the deletion.
+                // A dry run of an empty patch makes the cluster warn if it would refuse the new
+                // pod.
+                // Ignore errors: Petrel may delete the pod without the right to patch its workload.
                 let _ = subject.cluster.patch(&workload, PatchKind::Merge, &json!({}), true).await;
                 conditions.push(Condition::RolloutComplete { object: workload });
             }

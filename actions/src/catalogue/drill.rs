@@ -74,7 +74,8 @@ impl Action for Drill {
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
         Box::pin(async move {
-            // The drill would take a temporary value for the previous state, and restore it later.
+            // Refuse a drill during a temporary change.
+            // At its end, the drill would restore the temporary value as if it were the normal one.
             if let Some(other) = super::temporary::in_effect(&context).await?.first() {
                 return Err(PlanError::Occupied(format!(
                     "request {0} has changed the target temporarily; wait, or end it with `cancel {0}`",

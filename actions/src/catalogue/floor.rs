@@ -54,7 +54,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     let is_last = index == floors.last();
     if *now == due && !is_last {
-        return Err(PlanError::Nothing(format!("the minimum is {due}, as scheduled")));
+        return Err(PlanError::Nothing(format!("minReplicas already has its scheduled value, {due}")));
     }
     if hpa["spec"]["maxReplicas"].as_u64().is_some_and(|most| most < due.into()) {
         return Err(PlanError::Invalid(format!(
@@ -79,7 +79,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         ..Blast::default()
     };
     blast.facts.push(("Schedule".into(), format!("step {} of {}", index + 1, floors.last() + 1)));
-    // A person has approved the schedule with this warning, so a step needs no approval.
+    // Add the warning only as a note, without demanding an approval.
+    // A person already saw the warning when they approved the schedule.
     blast.notes.extend(super::loss::by_autoscaler(&subject.object));
     let verify = Verify {
         conditions: conditions(&subject, &object, &then, &mut blast.notes).await?,

@@ -17,6 +17,9 @@ const MAX_DEPTH: usize = 32;
 
 const FORCE: &str = "--force-conflicts";
 
+/// The start of the error text about a missing release. See [`super::means_not_found`].
+pub(super) const NO_RELEASE: &str = "there is no release";
+
 const TARGETS: Targets = Targets { kinds: &[RELEASE], refusal: "is not a Helm release", many: false };
 
 const CHART: [Parameter; 5] = [
@@ -134,7 +137,8 @@ impl Action for Helm {
     }
 }
 
-/// Returns the pairs of `--set` as Helm's values, so that `env[0].name` and `env[0].value` meet.
+/// Converts the pairs of `--set` to nested Helm values.
+/// For example, `env[0].name` and `env[0].value` become fields of the same object.
 fn nested(pairs: &Value) -> Value {
     let mut all = json!({});
     for (name, value) in pairs.as_object().into_iter().flatten() {
@@ -176,7 +180,8 @@ struct ReleaseChange {
     chart: Value,
     /// The release after the command. `None` if it is removed.
     after: Option<Release>,
-    /// How many objects `helm` tried to read from the cluster. `None` if this does not matter.
+    /// How many objects `helm` tried to read from the cluster, to detect charts that use `lookup`.
+    /// `None` skips that check.
     reads: Option<usize>,
     undo: Option<Vec<String>>,
     summary: String,
@@ -192,10 +197,7 @@ async fn plan(context: PlanContext<'_>, asked: HelmCommand) -> Result<Plan> {
         Some(installed) => change(&context, asked, &release, &history, installed).await?,
         None if asked == HelmCommand::Install => install(&context, &release).await?,
         None => {
-            return Err(PlanError::Invalid(format!(
-                "there is no release {}; `releases` lists them",
-                release.name
-            )));
+            return Err(PlanError::Invalid(format!("{NO_RELEASE} {}; `releases` lists them", release.name)));
         }
     };
     let none = Release::default();

@@ -1,7 +1,7 @@
 //! Compares two revisions of a Helm release with each other, and with the cluster.
 
 use super::helm_impact::{
-    HelmCommand, Hooked, Objects, changes, check_hooks, check_kinds, check_owners, differences,
+    HelmCommand, HookObject, Objects, changes, check_hooks, check_kinds, check_owners, differences,
     hidden_copies, hooked, hooks, impact, is_shown, only_new,
 };
 use super::prelude::*;
@@ -19,7 +19,8 @@ pub struct Transition<'a> {
     pub asked: HelmCommand,
     pub old: &'a Release,
     pub new: &'a Release,
-    /// How many objects `helm` tried to read from the cluster. `None` if this does not matter.
+    /// How many objects `helm` tried to read from the cluster, to detect charts that use `lookup`.
+    /// `None` skips that check.
     pub reads: Option<usize>,
     pub is_server_side: bool,
 }
@@ -44,7 +45,7 @@ pub async fn compare(
     let namespace = release.namespace.as_deref().unwrap_or_default();
     let (old_objects, new_objects, new_in_templates) = manifests(context, namespace, &transition).await?;
     let mut hooked = hooked(context, namespace, old, new).await?;
-    let is_old = |one: &&Hooked<'_>| old.hooks.contains(one.hook);
+    let is_old = |one: &&HookObject<'_>| old.hooks.contains(one.hook);
     let old_hooked: BTreeSet<ObjectRef> =
         hooked.iter().filter(is_old).map(|one| one.object.clone()).collect();
     let all = old_objects.keys().chain(new_objects.keys()).chain(hooked.iter().map(|one| &one.object));
@@ -96,14 +97,16 @@ pub async fn compare(
 /// Hides secret values in the error of a dry run, in which the API server can quote a manifest.
 fn without_copies(error: PlanError, copies: &Secrets) -> PlanError {
     let text = error.to_string();
-    // The usual masks have run already. They may have hidden only the beginning of a copy.
+    // The error is already masked, but a mask may cover only the beginning of a secret.
+    // So drop everything after the first mask.
     let start = text.split_once(HIDDEN).map_or(text.clone(), |(start, _)| format!("{start}{HIDDEN}…"));
     let hidden = copies.hide(&start);
     if hidden == text { error } else { PlanError::Invalid(hidden) }
 }
 
-/// Returns the objects in the old and in the new manifests, without hooks. The third value lists
-/// the objects that the templates add, without the definitions in `crds/`, which have no owner.
+/// Returns the objects in the old manifests, those in the new manifests, and those that the
+/// templates add. Hooks are not included. The added objects also exclude the definitions in
+/// `crds/`, because no release owns them.
 async fn manifests(
     context: &PlanContext<'_>,
     namespace: &str,

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How many dry runs Petrel sends to the cluster at the same time.
 const AT_ONCE: usize = 10;
 
-const DEFINITION: &str = "CustomResourceDefinition";
+const CRD_KIND: &str = "CustomResourceDefinition";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum HelmCommand {
@@ -25,7 +25,7 @@ pub enum HelmCommand {
 pub type Objects = BTreeMap<ObjectRef, Value>;
 
 /// An object of a hook, which `helm` creates before or after a command.
-pub struct Hooked<'a> {
+pub struct HookObject<'a> {
     pub hook: &'a Hook,
     pub object: ObjectRef,
     pub document: Value,
@@ -39,11 +39,11 @@ pub async fn hooked<'a>(
     namespace: &str,
     old: &'a Release,
     new: &'a Release,
-) -> Result<Vec<Hooked<'a>>> {
+) -> Result<Vec<HookObject<'a>>> {
     let mut all = Vec::new();
     for hook in old.hooks.iter().chain(new.hooks.iter().filter(|hook| !old.hooks.contains(hook))) {
         let objects = helm::objects(context.cluster, namespace, &hook.manifest).await?;
-        let hooked = |(object, document)| Hooked { hook, object, document, is_foreign: false };
+        let hooked = |(object, document)| HookObject { hook, object, document, is_foreign: false };
         all.extend(objects.into_iter().map(hooked));
     }
     Ok(all)
@@ -73,25 +73,27 @@ pub async fn changes(
     let all = pairs(old, new);
     let mut changes = Vec::new();
     for some in all.chunks(AT_ONCE) {
-        let tried = some
-            .iter()
-            .map(|&(object, old)| attempt(context, asked, object, old, new.get(object), is_server_side));
+        let tried = some.iter().map(|&(object, old)| {
+            predict_change(context, asked, object, old, new.get(object), is_server_side)
+        });
         changes.extend(try_join_all(tried).await?.into_iter().flatten());
     }
     Ok(changes)
 }
 
-/// Returns each object with its old manifest. An object stays the same if only the version of its
-/// API changes, and then appears with the new version.
+/// Returns each object with its old manifest.
+/// If only the API version of an object changes, the object appears once, with the new version.
 fn pairs<'a>(old: &'a Objects, new: &'a Objects) -> Vec<(&'a ObjectRef, Option<&'a Value>)> {
-    let kept = old.iter().filter(|(object, _)| new.contains_key(object) || same(new, object).is_none());
+    let kept = old
+        .iter()
+        .filter(|(object, _)| new.contains_key(object) || find_in_any_version(new, object).is_none());
     let added = new.keys().filter(|object| !old.contains_key(object));
     let kept = kept.map(|(object, manifest)| (object, Some(manifest)));
-    kept.chain(added.map(|object| (object, same(old, object)))).collect()
+    kept.chain(added.map(|object| (object, find_in_any_version(old, object)))).collect()
 }
 
 /// Finds the manifest of an object in any version of its API group.
-fn same<'a>(all: &'a Objects, object: &ObjectRef) -> Option<&'a Value> {
+fn find_in_any_version<'a>(all: &'a Objects, object: &ObjectRef) -> Option<&'a Value> {
     fn identity(object: &ObjectRef) -> (&str, &str, Option<&str>, &str) {
         let group = object.api_version.split_once('/').map_or("", |(group, _)| group);
         (group, object.kind.as_str(), object.namespace.as_deref(), object.name.as_str())
@@ -105,7 +107,7 @@ pub async fn check_kinds(
     context: &PlanContext<'_>,
     old: &Objects,
     new: &Objects,
-    hooks: &[Hooked<'_>],
+    hooks: &[HookObject<'_>],
 ) -> Result<()> {
     let all: Vec<(&ObjectRef, &Value)> =
         old.iter().chain(new).chain(hooks.iter().map(|one| (&one.object, &one.document))).collect();
@@ -113,7 +115,7 @@ pub async fn check_kinds(
         all.iter().map(|(object, _)| (&object.api_version, &object.kind)).collect();
     for (version, kind) in kinds {
         let defines = |(object, document): &(&ObjectRef, &Value)| {
-            object.kind == DEFINITION
+            object.kind == CRD_KIND
                 && document["spec"]["names"]["kind"] == **kind
                 && version.split('/').next() == document["spec"]["group"].as_str()
         };
@@ -134,11 +136,16 @@ pub async fn check_kinds(
 
 /// Returns the objects that only the new manifests contain.
 pub fn only_new(old: &Objects, new: &[(ObjectRef, Value)]) -> Vec<ObjectRef> {
-    new.iter().map(|(object, _)| object).filter(|object| same(old, object).is_none()).cloned().collect()
+    new.iter()
+        .map(|(object, _)| object)
+        .filter(|object| find_in_any_version(old, object).is_none())
+        .cloned()
+        .collect()
 }
 
-/// Fails if an object that an installation or an upgrade adds exists already, and lacks the label
-/// and the annotations of this release. `helm` would refuse it too, but only after the approval.
+/// Fails if an installation or an upgrade adds an object that already exists without the label and
+/// the annotations of this release.
+/// `helm` would refuse the object too, but only after the approval.
 pub async fn check_owners(context: &PlanContext<'_>, added: &[ObjectRef]) -> Result<()> {
     for some in added.chunks(AT_ONCE) {
         let found = try_join_all(some.iter().map(|object| find(context, object))).await?;
@@ -170,11 +177,11 @@ pub async fn check_hooks(
     context: &PlanContext<'_>,
     changes: &[ObjectChange],
     old: &BTreeSet<ObjectRef>,
-    hooks: &mut [Hooked<'_>],
+    hooks: &mut [HookObject<'_>],
 ) -> Result<()> {
     for some in hooks.chunks_mut(AT_ONCE) {
         let found = try_join_all(some.iter().map(|one| find(context, &one.object))).await?;
-        for (Hooked { object, is_foreign, .. }, live) in some.iter_mut().zip(found) {
+        for (HookObject { object, is_foreign, .. }, live) in some.iter_mut().zip(found) {
             // A new version of a chart can turn an object into a hook. The diff shows its deletion.
             let is_removed = |change: &ObjectChange| change.object == *object && change.after.is_null();
             let Some(live) = live.filter(|_| !changes.iter().any(is_removed)) else { continue };
@@ -201,7 +208,7 @@ async fn find(context: &PlanContext<'_>, object: &ObjectRef) -> Result<Option<Va
 
 /// Compares an object in the cluster with the object that `helm` creates from it.
 /// If `helm` deletes the object, `after` is null.
-async fn attempt(
+async fn predict_change(
     context: &PlanContext<'_>,
     asked: HelmCommand,
     object: &ObjectRef,
@@ -214,7 +221,8 @@ async fn attempt(
         (None, None) => return Ok(None),
         (None, Some(new)) => new.clone(),
         (Some(live), None) => {
-            // `helm uninstall` ignores the annotation in the cluster.
+            // `helm uninstall` reads the resource policy only from the manifest, not from the live
+            // object.
             let policy = text(live, "/metadata/annotations/helm.sh~1resource-policy");
             if policy == "keep" && asked != HelmCommand::Uninstall {
                 return Ok(None);
@@ -223,7 +231,7 @@ async fn attempt(
         }
         // Send the same call as `helm`, because only the API server knows how it merges each list.
         (Some(_), Some(new))
-            if is_server_side && asked == HelmCommand::Install && object.kind == DEFINITION =>
+            if is_server_side && asked == HelmCommand::Install && object.kind == CRD_KIND =>
         {
             context.cluster.try_helm_apply(object, new).await?
         }
@@ -281,12 +289,13 @@ pub fn differences(
 }
 
 /// Returns the complete hooks for the diff, because `helm` creates them again each time.
-pub fn hooks(namespace: &str, hooks: &[Hooked<'_>], copies: &Secrets) -> String {
-    let lines = |Hooked { hook, object, document, is_foreign }: &Hooked<'_>| {
+pub fn hooks(namespace: &str, hooks: &[HookObject<'_>], copies: &Secrets) -> String {
+    let lines = |HookObject { hook, object, document, is_foreign }: &HookObject<'_>| {
         let name = label(object, Some(namespace));
         let diff = diff_with_copies(None, document, copies);
         let new = section(&format!("hook {name}: {}", hook.events.join(", ")), &diff);
-        // Show this as a removed line, because an approval covers the diff, but not the notes.
+        // If the hook replaces the object of another hook, show that as a removed line.
+        // An approval covers the diff, but not the notes.
         let replaced = if *is_foreign { "-# the object of another hook\n" } else { "" };
         new + replaced
     };
@@ -298,7 +307,7 @@ pub fn hooks(namespace: &str, hooks: &[Hooked<'_>], copies: &Secrets) -> String 
 pub fn hidden_copies(
     namespace: &str,
     changes: &[ObjectChange],
-    hooks: &[Hooked<'_>],
+    hooks: &[HookObject<'_>],
     copies: &Secrets,
 ) -> Option<String> {
     let changed = changes.iter().map(|change| (&change.object, &change.after));
@@ -319,7 +328,7 @@ fn section(name: &str, diff: &str) -> String {
 pub async fn impact(
     context: &PlanContext<'_>,
     changes: &[ObjectChange],
-    hooks: &[Hooked<'_>],
+    hooks: &[HookObject<'_>],
     blast: &mut Blast,
     verify: &mut Verify,
 ) -> Result<()> {
@@ -361,7 +370,7 @@ pub async fn impact(
     let counts = counts.iter().filter(|(count, _)| *count > 0);
     let counts: Vec<String> = counts.map(|(count, what)| format!("{count} {what}")).collect();
     blast.facts.push((Blast::OBJECTS.into(), counts.join(", ")));
-    for Hooked { object, document, is_foreign, .. } in hooks {
+    for HookObject { object, document, is_foreign, .. } in hooks {
         if POWERFUL.contains(&object.kind.as_str()) {
             blast.notes.push(format!("a hook creates {}", label(object, namespace)));
         }

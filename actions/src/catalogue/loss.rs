@@ -48,7 +48,8 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<String> {
     match kind {
         _ if before.is_null() => None,
         "StatefulSet" => claims(before, after),
-        // A runbook can compute the taints when its step runs. Its undo restores the old ones.
+        // Taints that are an object instead of a list are a runbook's formula, which is evaluated
+        // when the step runs. A formula in `before` means an undo, which restores the old taints.
         "Node" if before["spec"]["taints"].is_object() => None,
         "Node" if after["spec"]["taints"].is_object() => {
             after["spec"]["taints"].to_string().contains("NoExecute").then(|| EVICTS.to_string())

@@ -47,6 +47,7 @@ mod temporary;
 mod watch;
 mod workload;
 
+use crate::cluster::DOES_NOT_EXIST;
 use crate::compute::compute;
 use crate::objects::{MAY_RUN, mask_object};
 use crate::secret::hide;
@@ -122,6 +123,11 @@ pub fn without_files(name: &str, parameters: &Value) -> Value {
 
 pub fn action(name: &str) -> Option<&'static dyn Action> {
     catalogue().into_iter().find(|action| action.name() == name)
+}
+
+/// Returns true if the text of a [`PlanError`] says that an object or a Helm release is missing.
+pub fn means_not_found(why: &str) -> bool {
+    why.contains(DOES_NOT_EXIST) || why.starts_with(helm::NO_RELEASE)
 }
 
 #[cfg(test)]

@@ -91,7 +91,8 @@ pub(super) fn previous_release<'a>(
     attempts: &[u64],
 ) -> Option<Release<'a>> {
     let history = history(workload, revisions, attempts);
-    // An old server may have written other defaults, so that no revision equals the template.
+    // Prefer the newest revision to the workload's template. An older API server may have written
+    // other defaults into the revisions, so that none equals the template.
     let is_observed =
         workload["status"]["observedGeneration"].as_i64() >= workload["metadata"]["generation"].as_i64();
     let current = match history.last().filter(|_| is_observed) {
@@ -126,7 +127,7 @@ fn history<'a>(workload: &Value, revisions: &'a [PodRevision], attempts: &[u64])
     for attempt in attempts {
         let position = |wanted: u64| uses[..history.len()].iter().position(|(number, _)| *number == wanted);
         let Some(start) = position(*attempt) else { continue };
-        // Kubernetes may have deleted the revision before the attempt.
+        // If Kubernetes has deleted the revision that preceded the attempt, use the current one.
         let before = position(attempt - 1).map_or(&current, |before| &history[before]).template.clone();
         let tried = history[start].template.clone();
         for release in &mut history[start..] {

@@ -139,7 +139,7 @@ fn images_are(subject: &LiveTarget, after: &Value) -> Vec<Condition> {
         .collect()
 }
 
-/// Returns true if the new template contains everything of the wanted one.
+/// Returns true if the new template contains all values of the wanted template.
 /// The server may add defaults that an old revision does not have.
 fn is_in(wanted: &Value, after: &Value) -> bool {
     match (wanted, after) {
@@ -213,9 +213,10 @@ async fn incident_starts(context: PlanContext<'_>) -> Vec<Timestamp> {
     }
 }
 
-/// Returns true if an incident began while `wanted` was the current revision, or one that differs
-/// from it only by a restart. Kubernetes does not record when a workload returned to a revision.
-/// So this only checks the time from the creation of a revision to the creation of its successor.
+/// Returns true if an incident began while the workload ran `wanted`, or a revision that differs
+/// from `wanted` only by a restart.
+/// Checks only the time from the creation of a revision to the creation of its successor, because
+/// Kubernetes does not record when a workload returned to a revision.
 fn had_incident(revisions: &[PodRevision], wanted: &PodRevision, starts: &[Timestamp]) -> bool {
     let mut by_age: Vec<&PodRevision> = revisions.iter().collect();
     by_age.sort_by_key(|revision| revision.age());

@@ -74,8 +74,8 @@ fn is_image(image: &str) -> bool {
         })
 }
 
-/// Returns true if the reference can point to another image later.
-/// References without a digest, and with the tag `latest` or no tag, can change.
+/// Returns true if the reference can point to another image later: it has no digest, and its tag is
+/// `latest` or missing.
 fn floats(image: &str) -> bool {
     let last = image.rsplit('/').next().unwrap_or(image);
     !image.contains('@') && last.split_once(':').is_none_or(|(_, tag)| tag == "latest")

@@ -217,9 +217,9 @@ impl LiveTarget {
         ]
     }
 
-    /// Returns how many seconds without progress a rollout of this many pods may take.
-    /// Deployments have a progress deadline. For other workloads, the limit is a minute per pod.
-    /// The result includes a minute for the controller to report the failure.
+    /// Returns how many seconds a rollout of this many pods may go without progress. Deployments
+    /// have a progress deadline. For other workloads, the limit is a minute per pod. The result
+    /// includes a minute for the controller to report the failure.
     pub fn rollout_within_s(&self, pods: u32) -> u32 {
         let spec = &self.object["spec"];
         let number =
@@ -245,7 +245,8 @@ pub async fn budgets(cluster: &Cluster, namespace: Option<&str>) -> Result<Disru
 
 impl DisruptionBudgets {
     /// Adds the disruption budgets that select these pods, with notes about budgets at their limit.
-    /// Rollouts, scaling and deletions use this function, because they ignore disruption budgets.
+    /// Use this function for actions that ignore disruption budgets: rollouts, scaling and
+    /// deletions.
     pub fn on(&self, pods: &[Value], blast: &mut Blast) {
         blast.notes.extend(self.0.unknown.clone());
         for (name, allowed) in self.of(pods) {

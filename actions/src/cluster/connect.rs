@@ -44,7 +44,8 @@ pub fn watcher(config: &ClusterConfig, runtime: &Handle) -> Result<Client, Strin
 }
 
 /// Returns the API server's certificate in DER form. Returns `None` without TLS or behind a proxy.
-/// Trusts any server, because it must also read expired certificates. Sends no credentials.
+/// Does not verify the certificate, so that expired certificates can be read too. Sends no
+/// credentials.
 pub async fn certificate(config: &ClusterConfig) -> Option<Vec<u8>> {
     let (own, runtime) = (config.clone(), Handle::current());
     let kube = tokio::task::spawn_blocking(move || read(&own, &runtime)).await.ok()?.ok()?;

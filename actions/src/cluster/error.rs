@@ -1,5 +1,8 @@
 pub type Result<T, E = ClusterError> = std::result::Result<T, E>;
 
+/// The end of an error text about a missing object. See [`crate::catalogue::means_not_found`].
+pub(crate) const DOES_NOT_EXIST: &str = "does not exist";
+
 /// Why a call to a cluster failed.
 /// After a write, every error except `Unreachable` means that the write did not happen.
 #[derive(Debug, thiserror::Error)]
@@ -11,7 +14,7 @@ pub enum ClusterError {
         /// The configured cluster with the most similar name.
         suggestion: Option<String>,
     },
-    #[error("{what} does not exist")]
+    #[error("{what} {}", DOES_NOT_EXIST)]
     NotFound { what: String },
     /// Status 409: the object has changed, or already exists.
     #[error("conflict: {message}")]

@@ -38,8 +38,9 @@ impl Cluster {
     pub async fn answers(&self) -> bool {
         self.version().await.is_ok()
     }
-    /// Returns the rights that `watch = true` needs and Petrel lacks. Asks the cluster, because
-    /// only one replica runs the watcher. Returns no rights if the cluster does not answer.
+    /// Returns the rights that `watch = true` needs and Petrel lacks.
+    /// Asks the cluster instead of the watcher, which may run on another replica.
+    /// Returns no rights if the cluster does not answer.
     pub async fn missing_watch_rights(&self) -> Vec<Right> {
         if !self.is_watched() {
             return Vec::new();

@@ -130,7 +130,8 @@ impl Cluster {
     pub async fn create(&self, object: &ObjectRef, body: &Value, dry_run: bool) -> Result<Value> {
         let served = self.served(&object.api_version, &object.kind).await?;
         let collection = path::path(&served, object.namespace.as_deref(), None)?;
-        // This call also checks the name, which is only sent in the body.
+        // Call `path_of` only to check the name.
+        // The request has the name in its body, not in its path.
         self.path_of(object).await?;
         let path = format!("{collection}{}", write_query(dry_run));
         let (method, body) = (Method::POST, Some(("application/json", body)));

@@ -29,7 +29,8 @@ impl PoolConfig {
             let plain = !pointer.contains('~') && !pointer.ends_with('/') && !pointer.contains("//");
             if !pointer.starts_with(under) || !plain {
                 return Err(format!(
-                    "pool {}: {name} = \"{pointer}\" is not below {under}; write \"{under}replicas\"",
+                    "pool {}: {name} = \"{pointer}\" must be a path that starts with {under}, such as \
+                     \"{under}replicas\", without ~, // or a final /",
                     self.name
                 ));
             }
@@ -63,7 +64,7 @@ mod tests {
         assert_eq!(nested.check(), Ok(()));
         assert_eq!(nested.wanting(5), json!({"spec": {"scalingConfig": {"desiredSize": 5}}}));
         for wrong in ["/metadata/labels/nodes", "spec.replicas", "/spec/", "/spec/a~1b"] {
-            assert!(pool(wrong).check().unwrap_err().contains("write \"/spec/replicas\""), "{wrong}");
+            assert!(pool(wrong).check().unwrap_err().contains("such as \"/spec/replicas\""), "{wrong}");
         }
     }
 }

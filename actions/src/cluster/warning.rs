@@ -7,7 +7,8 @@ use std::cell::RefCell;
 
 const MAX_WARNINGS: usize = 5;
 const MAX_CHARS: usize = 400;
-/// Begins the note about Pod Security. The warning does not say whether its level is enforced.
+/// The beginning of the note about Pod Security.
+/// The note says "if", because the API server's warning does not say whether the level is enforced.
 const REFUSES_PODS: &str = "if Pod Security is enforced, the cluster will refuse new pods, because they";
 
 tokio::task_local! {

@@ -11,9 +11,9 @@ use serde_json::json;
 use tracing::{Instrument, debug_span};
 
 impl Gate {
-    /// Cancels a request. The requester and possible approvers may do that.
-    /// If no approval was needed, people who may make the same request without approval can also
-    /// cancel it, and so can those who would approve it.
+    /// Cancels a request. The requester and possible approvers may do that. If the request needed
+    /// no approval, the policy decides as if the person who cancels had made it. That person may
+    /// cancel if they would need no approval, or if they are among the approvers.
     pub async fn cancel(
         &self,
         request: RequestId,

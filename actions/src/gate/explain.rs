@@ -5,7 +5,7 @@ use crate::policy::{Explained, Facts, RequestFacts};
 use crate::secret::hide;
 use crate::{cluster, identity};
 use jiff::Timestamp;
-use ledger::{Actor, Ask, LedgerError, MaskedPlan, RequestId};
+use ledger::{Actor, Ask, Decision, LedgerError, MaskedPlan, RequestId};
 
 /// What the policy would decide about a request.
 #[derive(Clone, Debug, PartialEq)]
@@ -42,7 +42,9 @@ impl Gate {
             }
             Err(Unplanned::NoPlan(why) | Unplanned::Nothing(why)) => Explanation::NoPlan(hide(&why)),
             Err(Unplanned::Declined(refusal)) => Explanation::NoPlan(refusal.to_string()),
-            Err(Unplanned::Refused(explained)) => Explanation::Refused(explained),
+            Err(Unplanned::Refused { rule, reason, trace }) => {
+                Explanation::Refused(Explained { decision: Decision::Refuse { rule, reason }, trace })
+            }
             Err(Unplanned::Ledger(error)) => return Err(error),
         })
     }

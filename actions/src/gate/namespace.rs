@@ -31,7 +31,8 @@ impl Gate {
         if planned.plan.target.namespace.is_some() || ask.target.namespace.is_none() {
             return Ok(planned);
         }
-        // Only the plan has shown the scope. Plan again, so that all checks see no namespace.
+        // Only planning has revealed that the target is cluster-scoped.
+        // Plan again without the namespace, so that no check sees it.
         ask.target.namespace = None;
         self.plan(id, ask, with_files, who, policy, now).await
     }

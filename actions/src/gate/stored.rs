@@ -1,7 +1,7 @@
 //! Asks the current policy about stored requests.
 
 use crate::cluster::{Cluster, Clusters};
-use crate::policy::{Access, Facts, Policy, RequestFacts, Who};
+use crate::policy::{Access, Facts, Policy, RequestFacts, Who, is_freeze_rule};
 use jiff::Timestamp;
 use ledger::{Activity, Ask, Decision, MaskedPlan, Refusal, Request, Start};
 use std::collections::BTreeMap;
@@ -25,9 +25,9 @@ pub fn start(
     Ok(start)
 }
 
-/// Fails if the approval is no longer enough, because a run can start weeks after its approval.
-/// An approval is not enough any more if maintenance was cancelled or an error budget is spent.
-/// At a planned start, a stricter policy file or a removed requester also leads to a refusal.
+/// Fails if the approval is no longer enough. A run can start weeks after its approval. An approval
+/// is not enough any more if maintenance was cancelled or an error budget is spent. At a planned
+/// start, a stricter policy file or a removed requester also leads to a refusal.
 fn still_enough(
     clusters: &Clusters,
     policy: &Policy,
@@ -41,8 +41,8 @@ fn still_enough(
             with_facts(clusters, who, &request.ask, &request.plan, at, |facts| policy.decide(facts).decision)
         };
         let decision = match decide(at) {
-            // The freeze has ended, so decide for the current time.
-            Decision::Refuse { rule, .. } if rule.starts_with("freeze ") => decide(now),
+            // A freeze was active at `at` but has ended, so decide for the current time.
+            Decision::Refuse { rule, .. } if is_freeze_rule(&rule) => decide(now),
             decision => decision,
         };
         policy.is_enough(&request.decision, &decision)

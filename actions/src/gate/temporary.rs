@@ -5,7 +5,7 @@ use super::{Gate, PlannedRequest, Unplanned};
 use crate::catalogue;
 use crate::policy::{Policy, Who};
 use jiff::Timestamp;
-use ledger::{Ask, RequestId};
+use ledger::{Ask, Decision, RequestId};
 
 /// Seconds until Petrel reverts a temporary change. People need this time for the pull request.
 const LASTS_S: u64 = 2 * 3600;
@@ -26,7 +26,9 @@ impl Gate {
         let is_temporary = match &planned {
             _ if !ask.actor.is_alert() => false,
             Ok(planned) => planned.plan.blast.reverted_in_s.is_some(),
-            Err(Unplanned::Refused(explained)) => explained.decision.needs_pull_request(),
+            Err(Unplanned::Refused { rule, reason, .. }) => {
+                Decision::Refuse { rule: rule.clone(), reason: reason.clone() }.needs_pull_request()
+            }
             Err(_) => false,
         };
         let Some(action) = catalogue::action(&ask.action).filter(|_| is_temporary) else { return planned };

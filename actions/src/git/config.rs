@@ -122,7 +122,7 @@ pub(super) fn for_revision<'c>(
     let entries: Vec<&GitConfig> = configs.iter().filter(|config| config.is_at(address)).collect();
     let Some(&first) = entries.first() else { return Ok(None) };
     let repository = &first.repository;
-    // For Argo CD, both mean the default branch.
+    // For Argo CD, an empty revision and `HEAD` both mean the default branch.
     if matches!(revision, "" | "HEAD") {
         if entries.len() == 1 {
             return Ok(Some(first));

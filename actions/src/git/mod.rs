@@ -96,7 +96,7 @@ type Location<'c> = (&'c GitConfig, String, BTreeMap<String, String>);
 
 /// Returns the locations that can contain an object's manifest.
 /// The configuration takes precedence over the sources that Argo CD and Flux name.
-/// Fails if they follow a revision that a pull request would not change.
+/// Fails if Argo CD or Flux follow a revision that a pull request would not change.
 async fn find<'c>(
     configs: &'c [GitConfig],
     cluster: &Cluster,

@@ -28,7 +28,8 @@ pub fn overrides(change: &Value, object: &Value, managers: &[&str]) -> Option<bo
 }
 
 /// Returns true if a patch changes an existing field that the manifests may set.
-/// A tool loses a field when somebody else changes it, until the tool applies its manifests again.
+/// Ownership does not show this: when somebody else changes a field, the tool stops owning the
+/// field until it applies its manifests again.
 pub fn may_override(change: &Value, object: &Value) -> bool {
     let mut rest = object.clone();
     for (parent, field) in SET_LIVE {

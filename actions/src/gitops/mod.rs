@@ -188,7 +188,8 @@ async fn outlook(cluster: &Cluster, object: &ObjectRef, change: &Value) -> Optio
 }
 
 /// Returns the warning for an object that an operator has created from a custom resource.
-/// The operator reverts the change, not Argo CD, Flux or Helm. They manage the custom resource.
+/// Only the operator reverts a change of such an object.
+/// Argo CD, Flux and Helm manage just the custom resource.
 async fn operated(cluster: &Cluster, object: &ObjectRef, seen: Value, change: &Value) -> Option<String> {
     let is_custom = controller(&seen)?["apiVersion"].as_str()?.split('/').next()?.contains('.');
     if !is_custom || change["spec"].is_null() {

@@ -186,8 +186,9 @@ impl Owner {
         })
     }
 
-    /// Returns `None` if the manifests do not contradict a change, and otherwise the verb for the
-    /// warning: "will", or "may" if the tool does not own the changed field at the moment.
+    /// Returns the verb for the warning that the tool reverts a change: "will", or "may" if the
+    /// tool does not own the changed field at the moment.
+    /// Returns `None` if the manifests do not contradict the change.
     pub fn reverts(&self, object: &Value, change: &Value) -> Option<&'static str> {
         let applied = object["metadata"]["annotations"][APPLIED].as_str();
         let applied = applied.filter(|_| self.tool == Tool::ArgoCd);

@@ -82,7 +82,8 @@ pub fn manifests(printed: &[u8]) -> Result<Vec<String>, String> {
 fn check(document: &Value) -> Result<(), String> {
     let text = |field: &str| document[field].as_str().unwrap_or_default();
     let (items, kind, api_version) = (document["items"].as_array(), text("kind"), text("apiVersion"));
-    // `helm` would give an item the kind of its list, and create an object that nobody has seen.
+    // Require a kind. `helm` would derive a list item's missing kind from the list, and so create
+    // an object that no approver has seen.
     if kind.is_empty() || items.is_none() && api_version.is_empty() {
         return Err("a manifest of the release is not valid YAML, or has no apiVersion or kind".into());
     }
@@ -96,7 +97,8 @@ fn check(document: &Value) -> Result<(), String> {
     if let Some(name) = fields.map(|(name, _)| name).find(|name| is_variant(name)) {
         return Err(format!("a manifest of the release has the field {name}; write it in small letters"));
     }
-    // `helm` would read an empty list, and Petrel an object.
+    // If `items` is not a list, `helm` would treat the manifest as an empty list, but Petrel would
+    // treat it as an object.
     if items.is_none() && document.get("items").is_some() {
         return Err(format!("a {kind} of the release has a field items that is not a list; remove it"));
     }
@@ -115,13 +117,14 @@ fn check(document: &Value) -> Result<(), String> {
 
 /// Fails if `helm` would treat a document of a normalized release differently than the plan.
 pub fn check_places(release: &Release) -> Result<(), String> {
-    // The name of a template file can add a hook after `helm` has sorted out the others.
+    // A crafted name of a template file can inject a hook into the ordinary manifests, after `helm`
+    // has separated the hooks from them.
     if parsed(&release.manifest)
         .any(|document| document["metadata"]["annotations"].get("helm.sh/hook").is_some())
     {
         return Err("the chart has a hook among its ordinary manifests; check the names of its files".into());
     }
-    // `helm` does not check who owns the objects in this folder.
+    // `helm` does not check who owns the objects in the folder `crds/`.
     let is_definition = |document: Value| {
         document["kind"] == "CustomResourceDefinition" && document["apiVersion"] == "apiextensions.k8s.io/v1"
     };
@@ -135,8 +138,8 @@ pub fn check_places(release: &Release) -> Result<(), String> {
 }
 
 /// Returns the documents that `helm uninstall` deletes, from manifests that [`manifests`] has
-/// written.
-/// `helm` reads only the annotation of a whole document, not those of the items in a list.
+/// written. `helm` reads the annotation `helm.sh/resource-policy` only on a whole document, not on
+/// the items of a list.
 pub fn removed_by_uninstall(manifests: &str) -> String {
     let is_removed =
         |document: &Value| document["metadata"]["annotations"]["helm.sh/resource-policy"] != "keep";

@@ -255,7 +255,8 @@ impl Release {
     }
 
     /// Returns true if this revision is the result of the step that `key` identifies.
-    /// A rollback reuses the chart of an earlier revision, so only its description shows that.
+    /// A rollback reuses an earlier chart, which lacks the key.
+    /// So for a rollback, this checks the description of the revision.
     pub fn is_result_of(&self, command: &[String], key: &str) -> bool {
         match command {
             [command, to, ..] if command == "rollback" => {

@@ -36,7 +36,8 @@ const MEMORY: u64 = 1 << 30;
 const LARGEST_ANSWER: u64 = 32 << 20;
 /// Maximum size of all manifests of a release in bytes. People must be able to read the plan.
 const LARGEST_MANIFESTS: usize = 8 << 20;
-/// Maximum time to wait for a [`turn`]. A plan may take 10 s with that and `RENDER_WITHIN`.
+/// Maximum time to wait for a [`turn`].
+/// This time plus `RENDER_WITHIN` must fit into the 10 s that planning may take.
 const TURN_WITHIN: Duration = Duration::from_secs(3);
 const RENDER_WITHIN: Duration = Duration::from_secs(6);
 /// Limits how many charts this process renders at the same time, because each needs memory.
@@ -53,7 +54,7 @@ pub struct Rendered {
     pub release: Release,
     /// The parts of the chart that the plan stores.
     pub chart: Value,
-    /// How many objects `helm` tried to read, but Petrel did not show.
+    /// How many objects `helm` tried to read, and Petrel hid from it.
     /// `helm` looks for each new object, and for objects that the chart names with `lookup`.
     pub reads: usize,
 }

@@ -33,8 +33,8 @@ fn without_values(error: String) -> String {
     format!("the values are not valid YAML{place}; put texts with special characters in quotes")
 }
 
-/// Returns false if `helm` could take a template from the values of this revision, and give it to
-/// a chart that may read the cluster. `before` is the installed revision.
+/// Returns false if the values of `revision` contain a template that `helm` could pass to a chart
+/// with read access to the cluster. `before` is the installed revision.
 pub fn is_harmless(chart: &HelmChart, before: &Release, revision: &Release) -> bool {
     let is_unused = revision.version < before.version && revision.info.status == "superseded";
     !chart.may_look_up || is_unused || !exact(&revision.config).contains("{{")

@@ -74,7 +74,8 @@ pub async fn run(
     };
     let job = job(config, &name, &node, STARTS + bounds.takes);
     let object = ObjectRef::of(&job);
-    // The task also ends if the caller stops waiting. Otherwise, nobody would delete the Job.
+    // Create the Job in a separate task, which finishes even if the caller stops waiting.
+    // Otherwise, the Job could exist without a `Temporary` that deletes it.
     let create = async move {
         let uid = cluster.create(&object, &job, false).await?["metadata"]["uid"].take();
         let job = ObjectRef { uid: uid.as_str().map(String::from), ..object };

@@ -41,7 +41,7 @@ pub enum NoForecast {
     /// The newest sample is too old, so the current load is unknown.
     #[error("the newest sample is {age} old; check that Prometheus scrapes it")]
     Stale { age: String },
-    #[error("{have} of history is too short; a forecast of {horizon} needs {need}")]
+    #[error("a forecast of {horizon} needs {need} of history, but only {have} is available")]
     TooShort { have: String, horizon: String, need: String },
     #[error("{missing} of {total} samples are missing; check the scrapes of Prometheus")]
     TooGappy { missing: usize, total: usize },

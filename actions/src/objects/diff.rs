@@ -107,7 +107,8 @@ fn compare(before: Option<&Value>, after: Option<&Value>, copies: &Secrets, all:
     shown.collect()
 }
 
-/// Replaces each secret of an object by a mark with its position in `secrets`, and adds it there.
+/// Appends each secret of an object to `secrets`. Returns the object with a mark in place of each
+/// secret. The mark contains the secret's index in `secrets`.
 fn marked(object: &Value, copies: &Secrets, mark: &str, secrets: &mut Vec<String>) -> Value {
     let mut object = object.clone();
     let mut numbered = |secret: &str| {
@@ -156,8 +157,9 @@ fn keep_hidden(before: &Value, old: &Value, after: &Value, new: &mut Value) {
     }
 }
 
-/// Returns the positions to which an item of a list may have moved. Each of its visible values may
-/// be the key of the list, unless several items have it. So a dry run can test only a few guesses.
+/// Returns the positions to which the item `old` may have moved in a list: those of items that
+/// share a visible value with `old`. Ignores values that several items have, so that one dry run
+/// can test only a few guesses of a secret.
 fn partners<'a>(old: &'a Value, items: &'a [Value]) -> impl Iterator<Item = usize> + 'a {
     let keys =
         old.as_object().into_iter().flatten().filter(|(_, value)| value.is_string() || value.is_number());

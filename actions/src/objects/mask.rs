@@ -18,9 +18,9 @@ pub fn mask_object(value: &mut Value) {
     mask(value, &mut |_| HIDDEN.into());
 }
 
-/// Adds unchanged fields of `object` to a patch for it, if they mark a value of the patch as
-/// secret.
-/// An example is the `name` next to a `value`. People see patches, but not the object.
+/// Copies unchanged fields of `object` into `patch` if they mark a value of the patch as secret.
+/// An example is the `name` next to a `value`.
+/// People see the patch without the object, so the patch alone must show what to hide.
 pub fn keep_secret_names(patch: &mut Map<String, Value>, object: &Map<String, Value>) {
     let changed: Vec<String> = patch.keys().cloned().collect();
     let shown = |fields: &Map<String, Value>| -> Vec<Value> {
@@ -33,7 +33,7 @@ pub fn keep_secret_names(patch: &mut Map<String, Value>, object: &Map<String, Va
     if shown(patch) == wanted {
         return;
     }
-    // Keep only the fields that make a difference.
+    // Keep only the unchanged fields that affect what is hidden.
     for name in object.keys().filter(|name| !changed.contains(name)) {
         let Some(value) = whole.remove(name) else { continue };
         if shown(&whole) != wanted {

@@ -92,8 +92,8 @@ pub fn service_accounts(object: &Value) -> BTreeSet<&str> {
     if named.is_empty() { BTreeSet::from(["default"]) } else { named }
 }
 
-/// Returns every place that can describe pods. A manifest can have a harmless one beside the real
-/// one, and the API server may drop the harmless one silently.
+/// Returns every part of an object that can be a pod spec. A manifest can contain a harmless decoy
+/// beside the real spec, and the API server may drop the decoy silently.
 fn pod_specs(object: &Value) -> impl Iterator<Item = &Value> {
     let specs = ["/spec/jobTemplate/spec/template/spec", "/spec/template/spec", "/spec"];
     specs.into_iter().filter_map(|at| object.pointer(at))

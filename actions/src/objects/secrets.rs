@@ -12,7 +12,8 @@ use uuid::Uuid;
 
 /// Minimum length of a copy in bytes. Shorter secrets are often parts of other words.
 const MIN_SECRET_BYTES: usize = 6;
-/// Limits the search for cut copies in one text, because a requester can create very many.
+/// Maximum number of partly hidden copies from a request that are examined in one text.
+/// A requester can create very many.
 const MAX_EXAMINED: usize = 20;
 
 /// Fields of Kubernetes' own kinds that can contain any text.
@@ -71,7 +72,8 @@ impl Secrets {
             whole.sum::<usize>() < text.matches(*copy).count()
         };
         // A requester could guess another secret letter by letter, with values such as `//app:a`.
-        // So a copy from a request counts only if it takes exactly the place of a secret.
+        // So a copy from a request counts only if the usual masks would hide exactly that part of
+        // the text.
         let takes_a_place = |copy: &&str| {
             let word = Uuid::new_v4().simple().to_string();
             split_by_masks(&text.replace(*copy, &word)).1.contains(&word)

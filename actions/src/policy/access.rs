@@ -108,7 +108,8 @@ impl Policy {
             now,
             zone: self.zone,
         };
-        // These rules cannot ask for approval, so none of them is uncertain.
+        // Ignore the list of uncertain rules.
+        // It is empty, because rules for queries and incidents cannot ask for approval.
         let (matched, _) = self.first_match(word, None, &mut Evaluation::new(&variables, &self.env));
         match matched {
             Some(Rule { then: Then::Refuse { message }, name, when, .. }) => {

@@ -20,6 +20,9 @@ use ledger::{
 /// The rule name in refusals for which no rule matched.
 pub const DEFAULT_RULE: &str = "default";
 
+/// The start of the rule name in refusals for a freeze.
+const FREEZE_PREFIX: &str = "freeze ";
+
 /// The end of the refusal if too few people can approve.
 const ADD_PEOPLE: &str = "Let someone else make the request, or add people to these groups: in the policy \
                           file, or in the value `people` of the Helm chart.";
@@ -42,7 +45,7 @@ impl Policy {
     ) {
         let Decision::Refuse { rule, reason } = decision else { return };
         let ask = asked.ask;
-        let is_blocked = rule.starts_with("freeze ") || reason.ends_with(ADD_PEOPLE);
+        let is_blocked = is_freeze_rule(rule) || reason.ends_with(ADD_PEOPLE);
         // Break-glass starts at once. Petrel itself and AI agents cannot use it.
         let is_automatic = is_internal(&ask.actor) || ask.actor.is_agent();
         if !is_blocked || ask.line.is_empty() || ask.break_glass || asked.is_planned() || is_automatic {
@@ -181,7 +184,7 @@ impl Policy {
         {
             let (freeze, end) = (in_force.freeze, in_force.end());
             let reason = format!("Frozen by \"{}\" until {end}.", freeze.name);
-            return Some(Decision::Refuse { rule: format!("freeze {}", freeze.name), reason });
+            return Some(Decision::Refuse { rule: freeze_rule(&freeze.name), reason });
         }
         self.capped(asked, evaluation)
     }
@@ -381,7 +384,8 @@ impl Policy {
 
     fn apply(&self, rule: &Rule, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Decision {
         let name = rule.name.clone();
-        // A dry run changes nothing. An agent's dry run needs the reason for its later request.
+        // A dry run changes nothing, so it needs no reason.
+        // An AI agent's dry run is the exception, because its later request needs the reason.
         let is_preview = asked.ask.dry_run && !asked.ask.actor.is_agent();
         if rule.needs_why && !is_preview && !has_why(asked.ask) {
             evaluation.note(format!("rule \"{name}\": needs a reason, and none was given"));
@@ -437,21 +441,20 @@ fn unmatched(
 ) -> Decision {
     let (ask, key) = (asked.ask, key(asked.ask));
     evaluation.note(format!("no rule for {key} matched: refused by default"));
-    let way = if ask.break_glass { "No break-glass rule" } else { "No rule" };
-    // A rule that allows without approval would not help if a person must approve.
-    let (way, decide) = match with_person {
-        Some(why) => {
-            let way = format!("A person must approve this ({why}), and no rule with decide = \"approve\"");
-            (way, "decide = \"approve\"")
-        }
-        None => (way.to_string(), "decide = \"allow\" or \"approve\""),
+    let (who, action, cluster) = (&asked.who.person, &ask.action, &ask.target.cluster);
+    let problem = match with_person {
+        Some(why) => format!(
+            "A person must approve this ({why}), and no rule with decide = \"approve\" lets {who} {action} \
+             on {cluster}."
+        ),
+        None if ask.break_glass => format!("No break-glass rule lets {who} {action} on {cluster}."),
+        None => format!("No rule lets {who} {action} on {cluster}."),
     };
+    // A rule that allows without approval would not help if a person must approve.
+    let decide = if with_person.is_some() { "\"approve\"" } else { "\"allow\" or \"approve\"" };
     let reason = format!(
-        "{way} lets {who} {action} on {cluster}. To change that, add a [[rule]] with action = \"{key}\" and {decide} \
-         to the policy file.",
-        who = asked.who.person,
-        action = ask.action,
-        cluster = ask.target.cluster,
+        "{problem} To change that, add a [[rule]] with action = \"{key}\" and decide = {decide} to the \
+         policy file."
     );
     Decision::Refuse { rule: DEFAULT_RULE.to_string(), reason }
 }
@@ -463,6 +466,15 @@ fn key(ask: &Ask) -> &str {
 
 fn cap_rule(name: &str) -> String {
     format!("cap {name}")
+}
+
+fn freeze_rule(name: &str) -> String {
+    format!("{FREEZE_PREFIX}{name}")
+}
+
+/// Returns true if the rule name of a refusal belongs to a freeze.
+pub(crate) fn is_freeze_rule(rule: &str) -> bool {
+    rule.starts_with(FREEZE_PREFIX)
 }
 
 fn has_why(ask: &Ask) -> bool {

@@ -67,7 +67,8 @@ impl Facts<'_> {
     }
 
     /// Like [`Facts::each`], with the target of the command too, such as a Helm release.
-    /// The gate checks freezes and caps for that target before planning, so the start must too.
+    /// The gate checks freezes and caps for that target before planning, so the check at the start
+    /// of a run must include it too.
     /// The Namespace of `apply` does not count: it is only the default for the objects of the file.
     pub(super) fn each_and_target(&self) -> Vec<Ask> {
         let (mut asks, ask) = (self.each(), self.asked.ask);

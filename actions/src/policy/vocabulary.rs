@@ -81,9 +81,9 @@ pub(super) struct ChangeVariables<'v> {
 }
 
 impl<'v> ChangeVariables<'v> {
-    /// Returns the variable `params`. A rule must not depend on how people write a change.
-    /// So for `scale -3`, `replicas` is the resulting number, and `run-on` has a plain `command`.
-    /// Returns `None` while the number is unknown.
+    /// Returns the variable `params`. A rule must not depend on how people write a change. So for
+    /// `scale -3`, `replicas` is the resulting number, and the result is `None` before planning.
+    /// For `run-on`, `command` has no needless quotes or spaces.
     fn parameters(&self, action: &str) -> Option<Boxed<'v>> {
         let change = self.parameters["replicas"].as_str().and_then(|change| change.parse::<i64>().ok());
         let replaced = match (action, change, self.parameters["command"].as_str()) {

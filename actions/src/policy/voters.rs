@@ -143,8 +143,8 @@ impl Policy {
         Quorum { groups, ..written.clone() }
     }
 
-    /// Returns true if enough people besides the requester can vote.
-    /// Petrel does not know the members of the identity provider's groups, so these always suffice.
+    /// Returns true if enough people besides the requester can vote. A group of the identity
+    /// provider always counts as enough, because Petrel does not know its members.
     pub(super) fn has_enough_voters(&self, requester: &Person, groups: &[String], votes: u32) -> bool {
         groups.iter().any(|group| self.oidc_groups.contains(group))
             || self.other_voters(requester, groups).len() >= votes as usize

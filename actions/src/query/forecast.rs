@@ -409,7 +409,8 @@ mod tests {
         let short: Vec<f64> = past.series.as_ref().unwrap().values().iter().take(40).copied().collect();
         past.series = Some(Series::new(short).every(Duration::from_secs(300)));
         let said = refused(past, now);
-        assert!(said.starts_with("3h20m of history is too short; a forecast of 24h needs "), "{said}");
+        assert!(said.starts_with("A forecast of 24h needs "), "{said}");
+        assert!(said.contains(" of history, but only 3h20m is available"), "{said}");
         let (mut past, now) = history(14);
         let values = past.series.unwrap().values().to_vec().into_iter().enumerate();
         let values: Vec<f64> = values.map(|(i, v)| if i % 3 == 0 { v } else { f64::NAN }).collect();

@@ -354,7 +354,7 @@ mod tests {
             (0..28 * 24).map(|hour| 12.0 - 0.5 * f64::from(28 * 24 - 1 - hour) / 24.0).collect();
         let outlook = PoolForecast::of(&pools[0], [used, Vec::new()], Duration::from_secs(30 * DAY_S));
         // The pods of this test need three nodes.
-        // With six nodes, three remain after the loss of a zone (two nodes) and one more node.
+        // Six nodes leave three after the loss of one zone (two nodes) and one more node.
         assert_eq!(outlook.needed.0, 6, "3 nodes hold them; 6 - 2 - 1 are left");
         let deployments =
             ["web-0", "web-5"].map(|node| (node.to_string(), "md/web -n capi".to_string())).into();

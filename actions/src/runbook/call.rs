@@ -6,7 +6,7 @@ use super::planned::{PlannedStep, Undo};
 use super::scope::Binding;
 use super::secret::MaskedValue;
 use crate::catalogue::{Kind, PlanContext, PlanError, Result, loss};
-use crate::cluster::ClusterError;
+use crate::cluster::{ClusterError, DOES_NOT_EXIST};
 use crate::objects::{controller, diff_new, text, to_approve};
 use crate::{catalogue, host};
 use ledger::{
@@ -38,7 +38,7 @@ impl Planner<'_> {
                 let (seen, object) = self.scope.object(object).await?;
                 let is_new = self.drafts.get(&object).is_some_and(|draft| draft.is_new);
                 if object.uid.is_none() && !is_new {
-                    return invalid(format!("{} {} does not exist", object.kind, object.name));
+                    return invalid(format!("{} {} {DOES_NOT_EXIST}", object.kind, object.name));
                 }
                 self.count_all(&object, &seen).await?;
                 loss::warn(&object, &seen, &Value::Null, &mut self.blast);

@@ -8,7 +8,7 @@ use super::scope::{Binding, VariableScope, reference_of};
 use super::secret::MaskedValue;
 use super::{Precondition, Runbook, Statement, change};
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, chosen, counted, loss};
-use crate::cluster::{ClusterError, Verb};
+use crate::cluster::{ClusterError, DOES_NOT_EXIST, Verb};
 use crate::objects::text;
 use crate::shorten::cut;
 use futures::future::BoxFuture;
@@ -139,7 +139,7 @@ impl Planner<'_> {
     /// Returns the target, with its uid if it is a single object.
     async fn target(&mut self) -> Result<Target> {
         let (asked, cluster) = (self.scope.context.target, self.scope.context.cluster);
-        // Otherwise a selector would find objects in all namespaces.
+        // Require a namespace. Without one, a selector would find objects in all namespaces.
         if asked.namespace.is_none() && cluster.kind_of(&self.runbook.kind).await?.namespaced {
             let why = format!("add the namespace of {} {} with -n", asked.kind, asked.name);
             return Err(PlanError::Invalid(why));
@@ -355,7 +355,7 @@ impl Planner<'_> {
         let named = ObjectRef { uid: None, ..object.clone() };
         // Accept a missing object after a wait, because it may exist by then.
         if value.is_null() && self.can_dry_run && !self.drafts.contains_key(&named) {
-            return Err(PlanError::Invalid(format!("{} {} does not exist", object.kind, object.name)));
+            return Err(PlanError::Invalid(format!("{} {} {DOES_NOT_EXIST}", object.kind, object.name)));
         }
         let draft = self.drafts.entry(named).or_insert_with(|| ExpectedObject {
             now: value,
@@ -363,7 +363,8 @@ impl Planner<'_> {
             changes: Vec::new(),
         });
         let can_dry_run = self.can_dry_run && draft.changes.is_empty() && !draft.is_new;
-        // Leave out volumes: a runbook that sets their reclaim policy means to delete them.
+        // Check for losses only in StatefulSets and Nodes.
+        // If a runbook sets the reclaim policy of a volume, the deletion of the volume is intended.
         let before = matches!(object.kind.as_str(), "StatefulSet" | "Node").then(|| draft.now.clone());
         let mut changes = Vec::new();
         for (path, keys, new) in wanted {

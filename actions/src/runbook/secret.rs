@@ -34,8 +34,8 @@ pub fn has_text(value: &Value) -> bool {
     }
 }
 
-/// Marks the texts in a value that people must not see. A mark for a whole object would not hide
-/// its fields, because objects such as `secretKeyRef` stay visible.
+/// Marks each text in a value that people must not see. Marking a whole object as secret would not
+/// hide its fields, because masking leaves objects such as `secretKeyRef` visible.
 fn marked_value(known: MaskedValue) -> Formula {
     if known.is_open() {
         return Formula::Value(known.value);

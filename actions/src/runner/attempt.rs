@@ -9,7 +9,9 @@ use crate::runner::hold::{Exit, Pace, Result};
 use crate::runner::{effect, messages};
 use crate::{catalogue, identity, trace, watcher};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Actor, Claim, Ended, Phase, Plan, Request, Step, StepRecord, StepState, UndoWhen};
+use ledger::{
+    Actor, Claim, Ended, NOT_UNDONE_YET, Phase, Plan, Request, Step, StepRecord, StepState, UndoWhen,
+};
 use serde_json::Value;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -43,7 +45,7 @@ pub(super) struct Attempt<'a> {
     /// True after the undo steps have begun.
     pub is_undoing: bool,
     /// True if the cluster did not answer before verification gave up. The undo then does not wait
-    /// for the cluster, so a change that may be good stays.
+    /// for the cluster to return, so it leaves the change in place. The change may be good.
     pub has_lost_cluster: AtomicBool,
 }
 
@@ -172,7 +174,8 @@ impl<'a> Attempt<'a> {
     /// Acts, verifies and undoes. An error is an early exit, for example after a lost lease.
     async fn phases(&mut self) -> Result<Exit> {
         let run = &self.claim.run;
-        // The records of steps are signed, and the phase is not (G10).
+        // Check the stored phase against the records of the steps, because only the records are
+        // signed (G10).
         if !matches!(run.phase, Phase::Act | Phase::Undo) && !self.has_acted() {
             let so_far = messages::so_far(self.plan(), &self.records);
             return Ok(Exit::Ended(Ended::Failed(format!(
@@ -261,7 +264,8 @@ impl<'a> Attempt<'a> {
     }
 
     /// Returns true if a call that has failed since `began` is worth another attempt.
-    /// A change that must not stay also outlasts brief refusals, such as during a token rotation.
+    /// The undo of a temporary change or a drill is also retried after brief refusals, such as
+    /// during a token rotation.
     pub fn may_retry(&self, error: &ClusterError, began: Instant) -> bool {
         let is_refusal = matches!(error, ClusterError::Forbidden { .. } | ClusterError::Invalid { .. });
         // Count the time of earlier workers too, so that restarts do not delay the call for help.
@@ -332,10 +336,9 @@ impl<'a> Attempt<'a> {
     }
 
     /// Says in the log and on the card that an undo failed, and that Petrel tries again.
-    /// Cards and [`ledger::Gauges`] recognise the first words of the line.
     pub async fn report_late_undo(&self, error: &ClusterError) -> Result<()> {
         tracing::warn!(%error, "cannot undo a change yet; trying again");
-        self.show_progress(&format!("Not undone yet. Trying again: {error}")).await
+        self.show_progress(&format!("{NOT_UNDONE_YET}. Trying again: {error}")).await
     }
 
     /// Stores the intent of a step, and returns the stored time.

@@ -58,7 +58,7 @@ impl Holding {
     }
 }
 
-/// The last changes of this run. They show whether a status can be older than the changes.
+/// Facts about this run's last changes, to tell whether a status may predate those changes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LastWrites<'a> {
     /// Seconds since the last change.

@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-/// If a created object is missing after this many seconds, somebody may have used and removed it.
+/// For this many seconds after a step began, a missing object proves that the step has not created
+/// it. Later, somebody may have used and removed the object.
 const CREATED_IS_SURELY_THERE_S: i64 = 600;
 
 /// Returns the key of a step: `<request>/<revision>/<phase>/<index>`.
@@ -105,7 +106,7 @@ pub(super) struct StepOutcome {
     /// Petrel can then see later whether others have changed it.
     #[serde(skip_serializing_if = "std::ops::Not::not", default)]
     pub is_visible: bool,
-    /// True if the object had other values than the step wrote when Petrel read it back.
+    /// True if Petrel read the object back and found other values than the step wrote.
     #[serde(skip_serializing_if = "std::ops::Not::not", default)]
     pub is_overwritten: bool,
 }

@@ -117,8 +117,8 @@ impl Attempt<'_> {
             let (hold, plurals) = (self.hold, plurals(&self.cluster, objects).await);
             let may = |method: &Method, path: &str, body: &[u8]| match hold.ours() {
                 Err(_) => Err(StatusCode::SERVICE_UNAVAILABLE),
-                // Report the object as gone, so that `helm` continues. It also deletes objects that
-                // were gone before the plan.
+                // Answer an unapproved deletion with "not found", so that `helm` continues. `helm`
+                // also tries to delete objects that the plan omits because they were already gone.
                 Ok(_)
                     if *method == Method::DELETE && !is_approved(release, deletes, &plurals, path, body) =>
                 {

@@ -6,7 +6,8 @@ use ledger::{GivenChoice, ObjectRef, Phase, Plan, Step, StepRecord, StepState, T
 
 /// The reason to undo a temporary change at its planned end.
 pub(super) const TIME_IS_OVER: &str = "the time of the temporary change is over";
-/// Maximum number of changes that a message lists. It only counts the changes of longer plans.
+/// Maximum number of changes that a message lists.
+/// For longer plans, the message gives only the number of changes.
 const MAX_LISTED_CHANGES: usize = 10;
 
 /// Returns which changes were done: `step 1 of 2 (change Deployment checkout) was done and stays`.

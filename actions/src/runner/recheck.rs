@@ -172,7 +172,8 @@ impl Attempt<'_> {
         if !has_new_danger && anew.has_digest(&request.digest, self.runner.ledger.keys()) {
             return Ok(Recheck::Holds(seen));
         }
-        // Otherwise the second of two rollbacks would return to the broken release.
+        // Do not replace the plan of a rollback with other steps.
+        // The second of two rollbacks would return to the broken release.
         if action.goes_back(&plan.parameters) && anew.steps != plan.steps {
             let Target { kind, name, .. } = &plan.target;
             return Err(PlanError::Nothing(format!(

@@ -47,7 +47,8 @@ impl Attempt<'_> {
         let has_tried_a_change = self.has_tried_a_change(None);
         for (when, mut steps) in self.plan().on_stop(&self.records) {
             // The cleanup checks no freeze, expiry or plan, so it must not make the first change
-            // (G2, G3). Its waits would wait in vain for the effects of its changes.
+            // (G2, G3).
+            // Skip its waits too, because they wait for the effects of the skipped changes.
             if !has_tried_a_change {
                 steps.retain(|(_, step)| !step.is_change() && !matches!(step, Step::Wait { .. }));
             }

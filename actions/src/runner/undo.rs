@@ -101,7 +101,8 @@ impl Attempt<'_> {
             let words = messages::unknown(plan, Phase::Undo, &self.records, index, &key, &why);
             return Ok(Exit::Ended(Ended::Unknown(format!("{because}. While undoing, {words}"))));
         }
-        // A change that must not stay is reported as "Not undone" below, whatever its result was.
+        // A temporary change or a drill is reported as "Not undone" below, even if it is unknown
+        // whether the change happened.
         if has_failed
             && !self.must_undo()
             && let Some(note) = messages::unknown_and_undo_failed(plan, &self.records, &because, &refused)
@@ -185,7 +186,8 @@ impl Attempt<'_> {
                 loop {
                     let is_repairing = self.is_drill_under_repair().await?;
                     let ended = match self.untouched(step).await? {
-                        // If the repair fails, its undo brings the fault back. So wait for its end.
+                        // Wait until the request that repairs the drill's fault has ended.
+                        // If that request fails, its undo brings the fault back.
                         Now::Changed(_) if is_repairing && Timestamp::now() < give_up => {
                             self.hold.pause(pace.next()).await?;
                             continue;

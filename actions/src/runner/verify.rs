@@ -41,9 +41,9 @@ impl Attempt<'_> {
     }
 
     /// Checks the conditions at least once, until they hold or fail, or `until` has passed.
-    /// Whenever a rollout makes progress, `until` is extended, so only a stuck rollout fails.
-    /// If the cluster does not answer at `until`, waits for it, so that a good change stays.
-    /// `may_cancel` allows people to cancel the run.
+    /// Whenever a rollout makes progress, `until` is extended, so only a stuck rollout fails. If
+    /// the cluster does not answer at `until`, waits for the cluster, so that an outage does not
+    /// undo a good change. `may_cancel` allows people to cancel the run.
     pub async fn watch(
         &self,
         conditions: &[Condition],

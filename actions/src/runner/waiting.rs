@@ -56,8 +56,8 @@ impl Attempt<'_> {
         let start_by = self.claim.start_by;
         let (until, start_by, look_after) = match wait.at {
             Some(at) if self.request().ask.not_before.is_none() => (at, approval_ends(at), ASK_AGAIN),
-            // A cap can have room again at any time.
-            // The time limit of a planned start does not move.
+            // Check again soon, and keep the deadline: a cap can have room again at any time, and
+            // the deadline of a planned start never moves.
             _ => (start_by, start_by, LOOK_AGAIN),
         };
         RunWait {

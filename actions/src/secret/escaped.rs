@@ -5,8 +5,8 @@ use super::code::regex;
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// Matches an escaped ASCII character. Group 1 is its hexadecimal code. A slash can be without one.
-/// In a URL inside another URL, `%25` stands for the `%` itself.
+/// Matches an escaped ASCII character. Group 1 is its hexadecimal code. Also matches `\/`, which
+/// has no code. In a URL inside another URL, `%25` stands for the `%` itself.
 static ESCAPE: LazyLock<Regex> =
     LazyLock::new(|| regex(r"(?:%(?:25){0,2}|\\{1,4}u00)([2-7][0-9A-Fa-f])|\\{1,7}/"));
 

@@ -66,7 +66,7 @@ impl Inventory {
         let plain = configuration::versioned(kind, object);
         let digest = digest(&self.keys.sign("object", &(&known, &plain)));
         let unlisted = self.unlisted.get_mut(kind).and_then(|digests| digests.remove(&known.uid));
-        // Copy the name of a kind only for its first object.
+        // Avoid `entry` if the kind is known, because `entry` needs a copy of the kind's name.
         let stored = match self.stored.get_mut(kind) {
             Some(stored) => stored.insert(known.uid, digest),
             None => self.stored.entry(kind.into()).or_default().insert(known.uid, digest),

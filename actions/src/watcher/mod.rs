@@ -119,8 +119,9 @@ impl Failure {
     /// A watch retries after a minute at the latest, so a longer pause ends the series.
     const MAX_PAUSE: Duration = Duration::from_secs(90);
 
-    /// Returns true if the next attempt may still fail. A watch that works again sends nothing
-    /// until an object changes, so only the absence of errors shows that. The backoff doubles.
+    /// Returns true if the watch may still be failing. A watch that works again sends nothing until
+    /// an object changes. So the watch counts as recovered when its next attempt, after a doubling
+    /// backoff, has brought no error.
     fn lasts(self, now: Instant) -> bool {
         let backoff = self.last.duration_since(self.first) * 2 + Duration::from_secs(5);
         now.duration_since(self.last) < backoff.min(Failure::MAX_PAUSE)

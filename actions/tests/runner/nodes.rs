@@ -70,7 +70,7 @@ async fn a_pool_grows_to_what_its_pods_need_and_is_verified_by_its_own_status() 
     env.ends(id, RequestState::Succeeded).await;
     let request = env.view(id).await.request;
     // The pods need three nodes.
-    // Of six nodes, three remain if a zone with two nodes and one more node fail.
+    // Six nodes leave three after the loss of one zone (two nodes) and one more node.
     assert_eq!(request.plan.summary, "scale MachineDeployment workers from 3 to 6 nodes");
     assert!(request.plan.diff.contains("replicas: 6"), "{}", request.plan.diff);
     assert_eq!(workers(&env)["spec"]["replicas"], 6);

@@ -62,8 +62,8 @@ impl Guard {
     }
 
     /// Guards a request's plan, votes, result, picture and log entries. A reader must be allowed to
-    /// `describe` every object of the plan, because a runbook can show several namespaces. The
-    /// requester has these rights too, and needs no exception.
+    /// `describe` every object of the plan, because a runbook's plan can cover several namespaces.
+    /// The requester needs no exception, because making the request needs the same rights.
     pub fn request(request: &Request) -> Guard {
         let (approvers, votes) = match &request.decision {
             Decision::Needs { quorum, .. } => {

@@ -135,7 +135,8 @@ impl App {
     ) -> Result<Card, LedgerError> {
         let watched = self.ledger.watched_clusters().await?;
         let oldest = watched.iter().filter(|one| clusters.contains(&one.cluster)).map(|one| one.at).min();
-        // Other readers of the card know only the clusters that its guard checks.
+        // Name the cluster only if the card's guard checks it. Otherwise the name could reach
+        // readers who may not know the cluster.
         let name = match clusters {
             [only] if card.guard.needs.iter().any(|access| access.cluster == *only) => only.as_str(),
             _ => "one cluster",

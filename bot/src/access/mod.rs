@@ -108,8 +108,8 @@ impl App {
         // Petrel checks commands and links when people use them.
         let Some(action) = ButtonAction::of(button) else { return true };
         match action {
-            // Only a started run can ask for approval without naming approvers. Its requester may
-            // then answer too.
+            // The list of approvers is empty only if a started run asks for approval without naming
+            // any. In that case the requester may answer too.
             ButtonAction::Approve | ButtonAction::Deny | ButtonAction::Skip => {
                 guard.approvers.is_empty() || !is_asker && may_vote()
             }
@@ -118,14 +118,16 @@ impl App {
             }
             ButtonAction::TakeOver | ButtonAction::HandBack => may_act(IncidentAction::Take),
             ButtonAction::Silence => may_act(IncidentAction::Silence),
-            // The policy can only decide about these after the click, when there is a plan.
+            // Always show these buttons. The policy needs a plan to decide, and the plan exists
+            // only after the click.
             ButtonAction::AcceptDrift | ButtonAction::Restore => true,
             ButtonAction::Details => true,
         }
     }
 
     /// Returns the card as a chat room shows it. If not everybody in the room may read the card,
-    /// only its incident or its title and link remain.
+    /// returns the attached incident instead. If there is no incident that all may read, keeps only
+    /// the card's title, cluster and link.
     pub fn card_in(&self, place: &Place, card: Card, now: Timestamp) -> Card {
         let mut card = match self.config.room(place) {
             Some(room) => with_allowed_buttons(room, card),
@@ -302,8 +304,8 @@ impl App {
     }
 }
 
-/// Whether `who` may approve a guarded request, as a member of a group or because too few approvers
-/// are on call.
+/// Whether `who` may approve a guarded request: as a member of an approving group, or as a
+/// substitute while too few approvers are on call.
 fn is_approver(policy: &Policy, who: &Who, guard: &Guard) -> bool {
     let Guard { approvers, asker, votes, .. } = guard;
     policy.voting_groups(who).iter().any(|group| approvers.contains(group))

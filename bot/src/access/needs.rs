@@ -75,8 +75,8 @@ impl App {
         let mut needs = Needs::default();
         for (incident, handling) in self.incidents_for(who, filter, now).await? {
             // A note or a reason shows that the rules were already checked for this incident.
-            let has_been_looked_at = handling.note.is_some() || handling.rests.is_some();
-            let needs_person = has_been_looked_at && is_unattended(&incident, &handling, &silences, now);
+            let rules_were_checked = handling.note.is_some() || handling.rests.is_some();
+            let needs_person = rules_were_checked && is_unattended(&incident, &handling, &silences, now);
             if needs_person && may_take(&incident) {
                 needs.incidents.push(incident);
             } else if incident.attended_by() == Some(&who.person.0) {

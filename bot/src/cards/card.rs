@@ -260,8 +260,8 @@ impl Card {
         }
     }
 
-    /// Removes everything that belongs to a part. Stored cards keep their labels: if you rename a
-    /// label, list the old one here too.
+    /// Removes the fields, buttons and log lines of a guarded part. Fields are found by their
+    /// labels. If you rename a label, list the old one here too, because stored cards still use it.
     pub fn without(mut self, part: GuardedPart) -> Card {
         let fix = [FIX[0], FIX[1], "Reason"];
         let labels: &[&str] = match part {

@@ -4,7 +4,7 @@ use crate::{
     access::{Guard, GuardedPart, guard},
     app::App,
     cards::{
-        card::{Button, Card, FIX, PAST},
+        card::{Button, Card, FIX, PAST, Tone},
         draw, objective, picture, request,
     },
     timeline::{self, Moment, TimelineSubject},
@@ -17,9 +17,9 @@ use ledger::{
     incident::{End, Handling, Incident, Silence},
 };
 
-/// Returns the card of an incident, below the card of its proposed or running fix. Returns `None`
-/// if the incident does not exist. With `details`, returns all details at this moment, without
-/// buttons.
+/// Returns the card of an incident. If a fix is proposed or running, returns the card of that fix
+/// with the incident below it. Returns `None` if the incident does not exist. With `details`,
+/// returns all details at this moment, without buttons.
 pub async fn incident(
     app: &App,
     id: IncidentId,
@@ -134,7 +134,8 @@ fn other_object<'a>(incident: &Incident, target: Option<&'a Target>) -> Option<&
     target.filter(|target| own != Some((target.kind.clone(), target.name.clone())))
 }
 
-/// Returns false for the rollback of another workload, unless a release preceded this incident.
+/// Whether an earlier fix can apply to this incident. A rollback that helped another workload
+/// applies only if a release preceded this incident.
 fn can_apply(fix: &Helped, other: Option<&Target>, has_release: bool) -> bool {
     fix.action != "rollback" || other.is_none() || has_release
 }
@@ -178,9 +179,9 @@ fn below(mut incident: Card, request: Card) -> Card {
     Card { incident: Some(Box::new(incident)), ..request }
 }
 
-/// Puts earlier and later changes, and fixes that helped in similar incidents, at the beginning of
-/// the card. Each fix comes with the target of its last request. `needs` are the permissions to
-/// read these requests.
+/// Adds fields at the beginning of the card: changes before the incident, changes since its start,
+/// and fixes that helped in similar incidents. `helped` pairs each fix with the target of its last
+/// request. `needs` are the permissions to read these requests.
 fn with_past(
     mut card: Card,
     incident: &Incident,
@@ -195,7 +196,7 @@ fn with_past(
         // Omit the progress of a running change, because the card may not be updated when the
         // change ends.
         let (running, _) = moment.text.rsplit_once(": ").unwrap_or((&moment.text, ""));
-        let text = if moment.tone == "working" { running } else { &moment.text };
+        let text = if moment.tone == Tone::Working { running } else { &moment.text };
         format!("{} {when}: {}{by}", draw::length(distance.abs()), only_new_tag(text))
     };
     let fix = |(Helped { action, helped, tried, last }, target): &(Helped, Option<Target>)| {
@@ -226,7 +227,6 @@ fn only_new_tag(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cards::Tone;
     use actions::policy::Scope;
     use jiff::SignedDuration;
     use serde_json::json;
@@ -277,7 +277,7 @@ mod tests {
             Card { fields, guard: Guard::incident(&incident.group), ..Card::titled(Tone::Bad, "Sick") };
         let text = "rollback cart: verifying";
         let by_hand = Moment::new(began + SignedDuration::from_secs(60), text, drained.into());
-        let by_hand = Moment { by: Some("bob".into()), tone: "working", ..by_hand };
+        let by_hand = Moment { by: Some("bob".into()), tone: Tone::Working, ..by_hand };
         let target = |name: &str| Some(Target::new("prod", Some("shop"), "Deployment", name));
         let elsewhere = Helped { action: "rollback".into(), helped: 1, tried: 1, last };
         let helped = [(helped, target("cart")), (elsewhere, target("web"))];

@@ -66,7 +66,7 @@ impl Sketch {
         let (low, high) = self.range();
         area.fill(&colours.background)?;
         let words = |size: u32| ("sans-serif", size).into_font().color(&colours.text);
-        // Any other zone is the reader's own.
+        // Name the time zone only if it is UTC. Any other zone is the reader's own.
         let zone = if self.zone == TimeZone::UTC { " (times in UTC)" } else { "" };
         let mut chart = ChartBuilder::on(area)
             .caption(format!("{}{zone}", self.title), words(15))

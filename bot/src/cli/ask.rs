@@ -52,8 +52,8 @@ impl AskArgs {
         Ok(code)
     }
 
-    /// Accepts `--wait` and `--json` after a command that is one argument. After a command of
-    /// several arguments, they may belong to that command.
+    /// Accepts `--wait` and `--json` after a command that is given as one argument. If the command
+    /// is given as several arguments, leaves these options alone, because they may be part of it.
     fn take_late_options(&mut self) -> Result<()> {
         let [line, rest @ ..] = self.command.as_slice() else { return Ok(()) };
         if !rest.iter().all(|word| is_switch(word)) {

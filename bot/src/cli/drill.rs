@@ -59,7 +59,8 @@ const POLL: Duration = Duration::from_secs(1);
 const LONGEST_OUTAGE: Duration = Duration::from_secs(5 * 60);
 /// Extra waiting time for the approval, the verification, and removing the fault.
 const BESIDES: Duration = Duration::from_secs(30 * 60);
-/// How much slower than in the previous drill healing may be: a factor, plus seconds.
+/// Limits the healing time to that of the previous drill, multiplied by the first value, plus the
+/// second value in seconds.
 const SLOWER: (f64, f64) = (2.0, 10.0);
 
 impl DrillCommand {

@@ -100,7 +100,8 @@ struct Simulation {
 
 impl Simulation {
     async fn build(runbooks: &[Runbook], cases: &[Case]) -> Result<Simulation> {
-        // Petrel as root starts Postgres as another user, who needs access to the files.
+        // If Petrel runs as root, it starts Postgres as another user, who needs access to the
+        // files.
         let reachable = Permissions::from_mode(0o711);
         let folder =
             tempfile::Builder::new().permissions(reachable).tempdir().context("cannot create a folder")?;

@@ -120,8 +120,8 @@ impl Replay {
     }
 }
 
-/// Whether rule and action are the same. Ignores the action if the rule made no request at that
-/// time.
+/// Whether two reactions have the same rule and action. Compares only the rules if the past
+/// reaction made no request.
 fn is_same(then: &Option<ReplayedReaction>, now: &Option<ReplayedReaction>) -> bool {
     match (then, now) {
         (None, None) => true,

@@ -19,8 +19,8 @@ use crate::{
     cards::{Button, Card, Tone, draw, picture},
 };
 use actions::{
-    cluster::ClusterError, gate::Submitted, identity, policy::Access, query::QueryError, secret::hide_typed,
-    trace,
+    catalogue::means_not_found, cluster::ClusterError, gate::Submitted, identity, policy::Access,
+    query::QueryError, secret::hide_typed, trace,
 };
 use futures::future::BoxFuture;
 use jiff::Timestamp;
@@ -95,7 +95,8 @@ async fn answer(
     {
         return people::redeem(app, actor, code).await;
     }
-    // Correct the spelling, so that a mistyped command also invalidates its code.
+    // Rewrite the text as `people link <CODE>`, so that the code is invalidated even if the command
+    // was mistyped.
     let corrected = code.map(|code| format!("people link {code}"));
     let text = corrected.as_deref().unwrap_or(text);
     // Log and store the command without its attached file, which only the parser needs.
@@ -213,7 +214,8 @@ async fn submit_change(
         return Ok(Reply::private_error(Card::titled(Tone::Bad, why)));
     }
     let submitted = app.gate.submit(ask, &Related::Line(id), caller.now).await?;
-    // The gate asks for a reason before it reads the cluster. Report a wrong name first.
+    // The gate refuses a missing reason before it checks that the target exists. If the target's
+    // name is wrong too, report the name first.
     if matches!(&submitted, Submitted::Refused(refusal) if refusal.needs_why())
         && !has_file
         && !has_secret
@@ -241,10 +243,11 @@ async fn submit_change(
         }
         Submitted::NoPlan(why) | Submitted::Nothing(why) => {
             // After other errors, such as a timeout, the target may be right.
-            let is_not_found = why.contains("does not exist") || why.starts_with("there is no release");
+            let is_not_found = means_not_found(&why);
             let mut card = no_plan(app, &target, &canonical, why);
-            // In a room, the guard must not hide the reason from the caller. A reply without a room
-            // may be public: only the caller gets it, and the API then answers 422 instead of 400.
+            // In a room, reply privately if the guard would hide the error from the caller. Without
+            // a room, only the caller gets the reply, so keep it a public error: the API maps
+            // public errors to status 422, and private ones to 400.
             let is_hidden = caller.place.is_some() && app.may_query(&caller.who, &needs, caller.now).is_err();
             let reply: fn(Card) -> Reply = if is_hidden {
                 Reply::private_error
@@ -292,7 +295,8 @@ async fn query(app: &App, caller: &Caller, line: QueryLine) -> Result<Reply, Led
     let access = access_of(&line);
     if let Err(refusal) = app.may_query(&caller.who, &access, caller.now) {
         record(app, caller, "query.refused", &canonical, started).await?;
-        // A person who may not read all namespaces may still read the one with the object.
+        // The query was refused, but the person may be allowed to read the object's own namespace.
+        // Suggest that namespace.
         let card = Card::titled(Tone::Bad, "which namespace? Add -n NAMESPACE");
         let suggested = suggest_namespace(app, &caller.who, &canonical, &card, caller.now).await;
         return Ok(suggested.map_or(Reply::Refused(refusal), Reply::private_error));

@@ -55,7 +55,8 @@ pub async fn find(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     if has_more {
         notes.insert(0, format!("Only the first {MAX_RESULTS}; add a word to narrow the search"));
     }
-    // Notes name clusters, and an empty result is a statement about all of them.
+    // Readers must be allowed to see all searched clusters if there are notes, which name clusters,
+    // or if the result is empty, which says something about every cluster.
     let named =
         clusters.iter().filter(|_| !notes.is_empty() || found.is_empty()).map(|name| guard::cluster(name));
     let needs: Vec<Access> = found.iter().map(access).chain(named).collect();

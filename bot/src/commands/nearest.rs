@@ -38,7 +38,7 @@ pub async fn is_missing(app: &App, who: &Who, target: &Target, now: Timestamp) -
         limit: 1,
         ..InventoryFilter::default()
     };
-    // A deleted workload counts too, because `restore` can create it again.
+    // Treat a deleted workload as existing, because `restore` can create it again.
     let gone_since = Some(Timestamp::UNIX_EPOCH);
     let named =
         InventoryFilter { namespace: namespace.clone(), name: Some(name.clone()), gone_since, ..any() };
@@ -53,7 +53,8 @@ pub fn needs_why(app: &App, caller: &Caller, line: &str) -> bool {
     let context = ParseContext { clusters: &clusters.0, hidden: &clusters.1, ..ParseContext::default() };
     let Ok(ParsedCommand::Ask(parsed)) = parse(line, &context) else { return false };
     let Ok(ask) = ask_from_person(&policy, caller, parsed, line) else { return false };
-    // The gate checks the caps when the person sends the command.
+    // Assume no recent activity. The gate checks the policy's caps later, when the person sends the
+    // command.
     let (labels, activity) = (app.labels(&ask.target.cluster), Activity::default());
     let (who, now) = (&caller.who, caller.now);
     let asked = RequestFacts { who, ask: &ask, cluster_labels: &labels, activity: &activity, now };

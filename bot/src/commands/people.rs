@@ -57,8 +57,8 @@ pub async fn people(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult
 }
 
 /// Returns the code in `people link <CODE>`, the only command that Petrel accepts from unknown
-/// people. Accepts capital letters, `petrel` in front and further words, as phones and people add
-/// them. Otherwise a code that others have read in a room would stay valid.
+/// people. Tolerates capital letters, a leading `petrel` and extra words. Otherwise a mistyped
+/// command would show the code to a room and leave it valid.
 pub fn typed_code(text: &str) -> Option<&str> {
     let is_name = |word: &&str| word.trim_start_matches(['/', '@']).eq_ignore_ascii_case("petrel");
     match text.split_whitespace().skip_while(is_name).collect::<Vec<_>>().as_slice() {

@@ -44,11 +44,11 @@ impl Reply {
         Reply::Private(Box::new(card))
     }
 
-    /// Returns a public answer, or a private one if its guard would hide it from the caller. For
-    /// example, the caller may read a request in a list only because they may approve it.
+    /// Returns a public answer, or a private one if the card's guard would hide it from the caller.
+    /// For example, a list can contain a request that the caller may read only as its approver.
     pub fn visible_to(app: &App, caller: &Caller, card: Card) -> Reply {
-        // Without a room, the caller gets the card directly. Schedules and investigations pass it
-        // on to others, so it must keep its guard.
+        // Without a room, the caller gets the card directly. Keep the guard in that case, because
+        // schedules and investigations pass the card on to other readers.
         match caller.place.is_none() || app.may_read(&caller.who, &card.guard, caller.now) {
             true => Reply::public(card),
             false => Reply::private(Card { guard: Guard::default(), ..card }),

@@ -72,9 +72,9 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     Ok(Reply::public(Card { guard: Guard::all([guard, card.guard.clone()]), ..card }))
 }
 
-/// Returns the clusters that the caller may see, or only the cluster `named`, notes about missing
-/// data, and the guard for the names of these clusters. Omits clusters without a complete list of
-/// pods, where used volumes would look idle.
+/// Returns three values: the clusters that the caller may see (only `named`, if it is set), notes
+/// about missing data, and the guard for the names of these clusters. Omits clusters without a
+/// complete list of pods, where used volumes would look idle.
 pub(super) async fn clusters(
     app: &App,
     caller: &Caller,

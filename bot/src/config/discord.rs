@@ -6,7 +6,8 @@ use secrecy::SecretString;
 use serde::Deserialize;
 use std::path::PathBuf;
 
-/// Replaces the guild in places and identities of direct messages, such as `discord:dm:<id>`.
+/// The text that stands where the guild's id would be in places and identities of direct messages,
+/// such as `discord:dm:<id>`.
 pub const DIRECT: &str = "dm";
 
 #[derive(Clone, Debug)]

@@ -368,12 +368,17 @@ impl RawConfig {
     }
 }
 
+/// Makes relative paths start from the folder `base`.
+fn resolve_paths<'a>(paths: impl Iterator<Item = &'a mut PathBuf>, base: &Path) {
+    for path in paths {
+        *path = base.join(&path);
+    }
+}
+
 fn repositories(mut all: Vec<GitConfig>, base: &Path) -> Result<Vec<GitConfig>, String> {
     for git in &mut all {
         git.check()?;
-        for path in git.files() {
-            *path = base.join(&path);
-        }
+        resolve_paths(git.files(), base);
     }
     Ok(all)
 }
@@ -382,23 +387,15 @@ fn repositories(mut all: Vec<GitConfig>, base: &Path) -> Result<Vec<GitConfig>, 
 fn clusters(mut clusters: Vec<ClusterConfig>, base: &Path) -> Result<Vec<ClusterConfig>, String> {
     for cluster in &mut clusters {
         let paths = [&mut cluster.kubeconfig, &mut cluster.token_file, &mut cluster.ca_file];
-        for path in paths.into_iter().flatten() {
-            *path = base.join(&path);
-        }
+        resolve_paths(paths.into_iter().flatten(), base);
         cluster.check()?;
         let hosts = cluster.hosts.iter_mut().flat_map(|host| [&mut host.key_file, &mut host.known_hosts]);
-        for path in hosts.flatten() {
-            *path = base.join(&path);
-        }
-        for path in cluster.endpoints.iter_mut().flat_map(EndpointConfig::files) {
-            *path = base.join(&path);
-        }
+        resolve_paths(hosts.flatten(), base);
+        resolve_paths(cluster.endpoints.iter_mut().flat_map(EndpointConfig::files), base);
         if let Some(prometheus) = &mut cluster.prometheus {
             let wrong = |why| format!("[cluster.prometheus] of {}: {why}", cluster.name);
             prometheus.check().map_err(wrong)?;
-            for path in prometheus.files() {
-                *path = base.join(&path);
-            }
+            resolve_paths(prometheus.files(), base);
         }
     }
     Ok(clusters)

@@ -3,7 +3,8 @@
 use ::sandbox::Sandbox;
 use std::time::Duration;
 
-/// Maximum duration of a command. Petrel waits five seconds for the result of a condition.
+/// Maximum duration of a command. It is below the five seconds that Petrel waits for the result of
+/// a condition.
 const MAX_DEADLINE: Duration = Duration::from_secs(4);
 
 pub(super) fn check(sandbox: Sandbox) -> Result<Sandbox, String> {

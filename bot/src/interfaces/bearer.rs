@@ -70,7 +70,8 @@ pub async fn session(app: &App, secret: &str, now: Timestamp) -> Result<Option<S
         None => session.actor.kind() != "console",
     };
     let Some(session) = session.filter(is_current) else { return Ok(None) };
-    // The session may have been stored just after its person signed out.
+    // Check for a sign-out too, because the session may have been stored just after its person
+    // signed out.
     let is_ended = app.ledger.is_ended(&session_id(secret), &session.actor, session.expires).await?;
     Ok((!is_ended).then_some(session))
 }

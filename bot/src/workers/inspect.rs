@@ -106,7 +106,8 @@ async fn run_and_tell(
     let Some(news) = inspection::news(name, &results) else { return Ok(()) };
     let mut card = Card { cluster: Some(draw::badge(name, cluster.labels())), ..news };
     if cluster.impersonates() {
-        // Omit the details: the cluster authorizes single users, and cannot decide for a room.
+        // Omit the details. With impersonation, the cluster decides what each user may see, and it
+        // cannot decide that for a whole room.
         (card.fields, card.buttons) = (Vec::new(), Vec::new());
         card.text = Some("The findings have changed. The console shows them.".into());
     }

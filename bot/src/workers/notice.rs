@@ -20,7 +20,8 @@ const POLL: Duration = Duration::from_secs(1);
 /// Delay that batches database notifications into a single query.
 const GATHER: Duration = Duration::from_millis(50);
 const BATCH: u32 = 32;
-/// A request needs no separate message if its incident is younger than this.
+/// A fix needs no separate message if it was requested within this time after its incident was
+/// detected.
 const FRESH: SignedDuration = SignedDuration::from_secs(60);
 
 pub async fn work(app: App) {

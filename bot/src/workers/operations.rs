@@ -71,7 +71,8 @@ async fn handle(app: &App, cluster: &Cluster, object: &Value) -> Result<()> {
     };
     let is_deleted = text("deletionTimestamp").is_some();
     let status = match Operation::read(object, cluster.name(), app.ledger.keys()) {
-        // A refusal may have stored no request. Never try it again in its creator's name.
+        // Keep a final status. A refused object may have no stored request, and Petrel must not
+        // submit it again in its creator's name.
         _ if has_ended(object) => object["status"].clone(),
         Ok(operation) => follow(app, &operation, is_deleted).await?,
         Err(why) => ended("Invalid", &why),

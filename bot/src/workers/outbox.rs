@@ -101,7 +101,8 @@ struct FinishedDelivery {
 struct BusyRooms {
     busy: HashMap<Place, u32>,
     paused: HashMap<Place, Instant>,
-    /// When the pause `CARD_RESTS` after the last delivery ends. That card may then be due again.
+    /// The time of the last delivery plus `CARD_RESTS`, the minimum time between two edits. The
+    /// delivered card may then be due again.
     rested: Option<Instant>,
 }
 

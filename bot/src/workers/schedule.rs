@@ -22,8 +22,8 @@ use std::{collections::HashMap, time::Duration};
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How late a missed scheduled command may still run. Petrel runs only the newest missed command.
 const GRACE: TimeDelta = TimeDelta::minutes(30);
-/// How long Petrel does not repeat a denied or cancelled request, and reuses the card of an expired
-/// request.
+/// For this long, Petrel does not repeat a denied or cancelled request. For the same time, a new
+/// request reuses the card of an expired one.
 const REPEAT_COOLDOWN: SignedDuration = SignedDuration::from_hours(24);
 /// Maximum number of earlier requests for the same action and target that Petrel reads.
 const MAX_EARLIER_REQUESTS: u32 = 20;
@@ -219,7 +219,8 @@ async fn show(
     for old in earlier.iter().filter(waits) {
         let why = format!("replaced by {}", request.id.short());
         if let Decided::Refused(refusal) = app.gate.cancel(old.id, &scheduled.actor, Some(&why), now).await? {
-            // Show the old request too, because somebody has just approved or denied it.
+            // Cancelling failed because somebody has just approved or denied the old request, so
+            // show that request too.
             tracing::info!(%refusal, request.id = %old.id, "could not cancel an older request of a schedule");
             app.ledger.show(old.id, &scheduled.place).await?;
         }

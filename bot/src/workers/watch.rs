@@ -11,6 +11,7 @@ use crate::cards::{Card, Table, Tone, draw};
 use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use crate::commands::line::ask_from_machine;
 use actions::catalogue::{AppliedProposal, Due, PlanError};
+use actions::cluster::Cluster;
 use actions::gate::Submitted;
 use forecast::capacity::watch::WatchRecord;
 use jiff::{SignedDuration, Timestamp};
@@ -31,9 +32,10 @@ const PAGE: u32 = 200;
 const LONGEST_FORECAST: SignedDuration = SignedDuration::from_hours(168);
 /// How long after the end of a schedule Petrel still restores the original floor (`minReplicas`),
 /// if no replica was running at the end.
-const MADE_UP: SignedDuration = SignedDuration::from_hours(24 * 30);
+const RESTORE_GRACE_PERIOD: SignedDuration = SignedDuration::from_hours(24 * 30);
 const RECORD_EVERY: SignedDuration = SignedDuration::from_hours(1);
-/// How long a floor may have no plan before Petrel tells the room.
+/// How long planning the change of a floor (`minReplicas`) may keep failing before Petrel tells the
+/// room.
 const REPORT_NO_PLAN_AFTER: SignedDuration = SignedDuration::from_mins(3);
 /// The kind of the audit log entry for a forecast that was wrong.
 const OUTSIDE: &str = "watch.outside";
@@ -51,12 +53,12 @@ enum WatchState {
 struct WatchedProposal {
     watch: AppliedProposal,
     recorded: Timestamp,
-    /// The forecast was wrong. Petrel requests no more floors of the schedule, except the original
-    /// one.
-    is_outside: bool,
+    /// A measurement has exceeded a limit of `[watch]`. Petrel requests no more floors of the
+    /// schedule, except the original one.
+    has_exceeded_limit: bool,
     /// The last requested floor.
     asked: Option<Due>,
-    /// The floor that has no plan, and since when.
+    /// The floor for which planning fails, and the time of the first failure.
     unplanned: Option<(Due, Timestamp)>,
     /// Requests for floors that have no card and have not ended yet.
     open: Vec<(Due, RequestId)>,
@@ -85,28 +87,28 @@ impl From<LedgerError> for Unchecked {
 }
 
 pub async fn work(app: App) {
-    app.ledger.alone("watch", &app.worker, app.stop.cancelled(), |_| look_regularly(&app)).await;
+    app.ledger.alone("watch", &app.worker, app.stop.cancelled(), |_| check_regularly(&app)).await;
 }
 
-async fn look_regularly(app: &App) {
+async fn check_regularly(app: &App) {
     let mut watching = Watching::default();
     let every = (app.config.watch.after / 10).clamp(Duration::from_secs(1), MAX_CHECK_INTERVAL);
     let mut ticker = Ticker::new(every, &app.stop);
     ticker.wait(every);
     while ticker.next().await {
-        if let Err(error) = look(app, &mut watching, Timestamp::now()).await {
+        if let Err(error) = check_all(app, &mut watching, Timestamp::now()).await {
             tracing::warn!(%error, "could not monitor applied autoscaler proposals; trying again");
         }
     }
 }
 
 /// Checks every recently changed autoscaler once.
-pub async fn look(app: &App, watching: &mut Watching, now: Timestamp) -> Result<(), LedgerError> {
+pub async fn check_all(app: &App, watching: &mut Watching, now: Timestamp) -> Result<(), LedgerError> {
     let changes = recent_changes(app, now).await?;
     let ids: HashSet<RequestId> = changes.iter().map(|request| request.id).collect();
     watching.0.retain(|id, _| ids.contains(id));
     for request in changes.iter().filter(|request| request.has_succeeded) {
-        match look_at(app, watching, request, now).await {
+        match check_proposal(app, watching, request, now).await {
             Ok(()) => {}
             Err(Unchecked::Plan(error)) => {
                 tracing::info!(%error, request.id = %request.id, "cannot check an autoscaler now; trying again");
@@ -117,7 +119,8 @@ pub async fn look(app: &App, watching: &mut Watching, now: Timestamp) -> Result<
     Ok(())
 }
 
-/// Returns at least all changes of autoscalers whose original floor Petrel may have to restore.
+/// Returns recent changes of autoscalers. The list includes every change whose original floor
+/// Petrel may still have to restore.
 async fn recent_changes(app: &App, now: Timestamp) -> Result<Vec<Request>, LedgerError> {
     let mut filter = RequestFilter {
         states: vec![RequestState::Succeeded],
@@ -130,113 +133,161 @@ async fn recent_changes(app: &App, now: Timestamp) -> Result<Vec<Request>, Ledge
         let page = app.ledger.requests(&filter).await?;
         let oldest = page.get(PAGE as usize - 1).map(|request| request.created_at);
         changes.extend(page);
-        filter.before = oldest.filter(|oldest| now.duration_since(*oldest) < LONGEST_FORECAST + MADE_UP);
+        filter.before =
+            oldest.filter(|oldest| now.duration_since(*oldest) < LONGEST_FORECAST + RESTORE_GRACE_PERIOD);
         if filter.before.is_none() {
             return Ok(changes);
         }
     }
 }
 
-async fn look_at(
+async fn check_proposal(
     app: &App,
     watching: &mut Watching,
     request: &Request,
     now: Timestamp,
 ) -> Result<(), Unchecked> {
     let Ok(cluster) = app.clusters.get(&request.plan.target.cluster) else { return Ok(()) };
-    let hours = request.plan.parameters["hours"].as_i64().unwrap_or(0);
-    let lasted = now.duration_since(request.updated_at);
-    let is_over = lasted >= SignedDuration::from_hours(hours);
-    if lasted >= SignedDuration::from_hours(hours) + MADE_UP && !watching.0.contains_key(&request.id) {
+    let horizon = SignedDuration::from_hours(request.plan.parameters["hours"].as_i64().unwrap_or(0));
+    let age = now.duration_since(request.updated_at);
+    if age >= horizon + RESTORE_GRACE_PERIOD && !watching.0.contains_key(&request.id) {
         return Ok(());
     }
+    let is_past_horizon = age >= horizon;
     let state = match watching.0.entry(request.id) {
         Entry::Occupied(known) => known.into_mut(),
         // The forecast ended while no replica ran. Continue only if a schedule must restore the
         // original floor.
-        Entry::Vacant(new) if is_over && !AppliedProposal::is_scheduled(request) => {
+        Entry::Vacant(new) if is_past_horizon && !AppliedProposal::is_scheduled(request) => {
             new.insert(WatchState::Over)
         }
-        Entry::Vacant(new) => match AppliedProposal::begin(&cluster, request).await? {
-            Some(watch) => {
-                let (recorded, kind) = (request.updated_at, Some(OUTSIDE.to_string()));
-                let filter =
-                    EntryFilter { request: Some(request.id), kind, limit: 1, ..EntryFilter::default() };
-                let is_outside = !app.ledger.entries(&filter).await?.is_empty();
-                new.insert(WatchState::Watched(Box::new(WatchedProposal {
-                    watch,
-                    recorded,
-                    is_outside,
-                    asked: None,
-                    unplanned: None,
-                    open: Vec::new(),
-                    seen: None,
-                    is_reported: false,
-                })))
-            }
-            None => new.insert(WatchState::Over),
-        },
+        Entry::Vacant(new) => new.insert(load_state(app, &cluster, request).await?),
     };
     let WatchState::Watched(watched) = state else { return Ok(()) };
     report_failed_floors(app, request, &mut watched.open).await?;
     let Some(hpa) = watched.watch.hpa(&cluster).await? else {
-        let is_restored = watched.asked.is_some_and(|asked| asked.is_last);
-        let why =
-            if is_restored { "the original minimum is restored" } else { "somebody changed the autoscaler" };
-        // After a restart, do not record the end of every old schedule again.
-        if is_restored || !is_over {
-            record(app, request, "watch.ended", json!({ "why": why }), now).await?;
-        }
+        record_autoscaler_change(app, request, watched, is_past_horizon, now).await?;
         *state = WatchState::Over;
         return Ok(());
     };
     let due = watched.watch.due(&hpa, now);
-    // A schedule counts from the time of planning, so it ends a little earlier.
-    let is_over = is_over || due.is_some_and(|due| due.is_last);
+    // A schedule starts when it is planned, not when it is applied. Its last floor can therefore be
+    // due a little before the monitoring ends.
+    let has_ended = is_past_horizon || due.is_some_and(|due| due.is_last);
     if !watched.is_reported {
-        match watched.watch.measure(&cluster, &app.config.watch, now).await {
-            Ok(seen) => watched.seen = seen,
-            // The approved floors do not depend on measurements.
-            Err(error) => {
-                tracing::warn!(%error, request.id = %request.id, "cannot compare the load with its forecast");
-            }
-        }
+        measure(app, &cluster, request, watched, now).await;
     }
-    let seen = watched.seen;
-    if !is_over
-        && !watched.is_outside
-        && let Some(why) = seen.and_then(|seen| seen.outside(&app.config.watch))
-    {
-        let why = why.to_string();
-        if put_back(app, request, &why, now).await? {
-            watched.is_outside = true;
-            report(app, request, seen, true).await?;
-            record(app, request, OUTSIDE, measured(seen, Some(&why)), now).await?;
-        }
+    if !has_ended && roll_back_if_over_limit(app, request, watched, now).await? {
         return Ok(());
     }
-    if is_over && !watched.is_reported {
-        if !watched.is_outside {
-            report(app, request, seen, false).await?;
-        }
+    if has_ended && !watched.is_reported {
+        report_end(app, request, watched, now).await?;
         // A schedule stays monitored until its original floor is restored.
         if !AppliedProposal::is_scheduled(request) {
-            record(app, request, "watch.ended", measured(seen, None), now).await?;
             *state = WatchState::Over;
             return Ok(());
         }
-        record(app, request, "watch.seen", measured(seen, None), now).await?;
-        watched.is_reported = true;
-    } else if !is_over && now.duration_since(watched.recorded) >= RECORD_EVERY {
+    } else if !has_ended && now.duration_since(watched.recorded) >= RECORD_EVERY {
         watched.recorded = now;
-        record(app, request, "watch.seen", measured(seen, None), now).await?;
+        record(app, request, "watch.seen", measured(watched.seen, None), now).await?;
     }
-    let due = due.filter(|due| watched.asked != Some(*due) && (due.is_last || !watched.is_outside));
+    let due = due.filter(|due| watched.asked != Some(*due) && (due.is_last || !watched.has_exceeded_limit));
     if let Some(due) = due
-        && step(app, request, due, watched, now).await?
+        && request_floor(app, request, due, watched, now).await?
     {
         watched.asked = Some(due);
     }
+    Ok(())
+}
+
+/// Returns the state of a proposal that this process has not checked before.
+async fn load_state(app: &App, cluster: &Cluster, request: &Request) -> Result<WatchState, Unchecked> {
+    let Some(watch) = AppliedProposal::begin(cluster, request).await? else { return Ok(WatchState::Over) };
+    let kind = Some(OUTSIDE.to_string());
+    let filter = EntryFilter { request: Some(request.id), kind, limit: 1, ..EntryFilter::default() };
+    let has_exceeded_limit = !app.ledger.entries(&filter).await?.is_empty();
+    Ok(WatchState::Watched(Box::new(WatchedProposal {
+        watch,
+        recorded: request.updated_at,
+        has_exceeded_limit,
+        asked: None,
+        unplanned: None,
+        open: Vec::new(),
+        seen: None,
+        is_reported: false,
+    })))
+}
+
+/// Records that monitoring ends because the autoscaler no longer matches the proposal.
+async fn record_autoscaler_change(
+    app: &App,
+    request: &Request,
+    watched: &WatchedProposal,
+    is_past_horizon: bool,
+    now: Timestamp,
+) -> Result<(), LedgerError> {
+    let is_restored = watched.asked.is_some_and(|asked| asked.is_last);
+    // After a restart, do not record the end of every old schedule again.
+    if is_past_horizon && !is_restored {
+        return Ok(());
+    }
+    let why =
+        if is_restored { "the original minimum is restored" } else { "somebody changed the autoscaler" };
+    record(app, request, "watch.ended", json!({ "why": why }), now).await
+}
+
+/// Updates `watched.seen`. Only logs a failure, because Petrel must still request the approved
+/// floors.
+async fn measure(
+    app: &App,
+    cluster: &Cluster,
+    request: &Request,
+    watched: &mut WatchedProposal,
+    now: Timestamp,
+) {
+    match watched.watch.measure(cluster, &app.config.watch, now).await {
+        Ok(seen) => watched.seen = seen,
+        Err(error) => {
+            tracing::warn!(%error, request.id = %request.id, "cannot compare the load with its forecast");
+        }
+    }
+}
+
+/// Requests a rollback, once, if a measurement exceeds a limit. Returns true if this call tried to
+/// request it.
+async fn roll_back_if_over_limit(
+    app: &App,
+    request: &Request,
+    watched: &mut WatchedProposal,
+    now: Timestamp,
+) -> Result<bool, LedgerError> {
+    if watched.has_exceeded_limit {
+        return Ok(false);
+    }
+    let seen = watched.seen;
+    let Some(why) = seen.and_then(|seen| seen.outside(&app.config.watch)) else { return Ok(false) };
+    let why = why.to_string();
+    if request_rollback(app, request, &why, now).await? {
+        watched.has_exceeded_limit = true;
+        report(app, request, seen, true).await?;
+        record(app, request, OUTSIDE, measured(seen, Some(&why)), now).await?;
+    }
+    Ok(true)
+}
+
+/// Records the last measurements of a forecast. Also posts them, unless a rollback has done so.
+async fn report_end(
+    app: &App,
+    request: &Request,
+    watched: &mut WatchedProposal,
+    now: Timestamp,
+) -> Result<(), LedgerError> {
+    if !watched.has_exceeded_limit {
+        report(app, request, watched.seen, false).await?;
+    }
+    let kind = if AppliedProposal::is_scheduled(request) { "watch.seen" } else { "watch.ended" };
+    record(app, request, kind, measured(watched.seen, None), now).await?;
+    watched.is_reported = true;
     Ok(())
 }
 
@@ -314,7 +365,7 @@ async fn record(
 /// Returns the identity that requests these changes, such as `forecast:checkout`.
 fn actor(request: &Request) -> Actor {
     let of = |name: &str| format!("forecast:{name}").parse::<Actor>();
-    // Kubernetes names contain no spaces, so the fallbacks are never needed.
+    // A Kubernetes name can be too long for an identity, which has at most 200 bytes.
     of(&request.plan.target.name).or_else(|_| of("workload")).unwrap_or_else(|_| request.ask.actor.clone())
 }
 
@@ -324,7 +375,7 @@ fn place<'a>(app: &'a App, request: &'a Request) -> Option<&'a Place> {
     request.ask.place.as_ref().or_else(|| scheduled().map(|scheduled| &scheduled.place))
 }
 
-enum RollbackRequest {
+enum SubmitOutcome {
     Request(Box<Request>),
     Refused(Refusal),
     /// There is no plan now, for this reason. The caller must retry.
@@ -341,29 +392,29 @@ async fn ask(
     key: &str,
     why: &str,
     now: Timestamp,
-) -> Result<RollbackRequest, LedgerError> {
+) -> Result<SubmitOutcome, LedgerError> {
     let line = line(request, command);
     let clusters = app.clusters.names();
     let parsed = match parse(&line, &ParseContext { clusters: &clusters, ..ParseContext::default() }) {
         Ok(ParsedCommand::Ask(parsed)) => parsed,
         // Unreachable, because Petrel has parsed the same target for the proposal.
-        Ok(_) | Err(_) => return Ok(RollbackRequest::Nothing),
+        Ok(_) | Err(_) => return Ok(SubmitOutcome::Nothing),
     };
     let mut ask = ask_from_machine(&actor(request), key.to_string(), parsed);
     ask.why = Some(why.to_string());
     Ok(match app.gate.submit(ask, &Related::Nothing, now).await? {
-        Submitted::Request { request, .. } => RollbackRequest::Request(request),
+        Submitted::Request { request, .. } => SubmitOutcome::Request(request),
         Submitted::Refused(refusal) => {
             tracing::warn!(%refusal, line, "policy does not let the forecast make a request; see docs/FORECAST.md");
-            RollbackRequest::Refused(refusal)
+            SubmitOutcome::Refused(refusal)
         }
         Submitted::NoPlan(why) => {
             tracing::warn!(why, line, "the request of a forecast has no plan; trying again");
-            RollbackRequest::NoPlan(why)
+            SubmitOutcome::NoPlan(why)
         }
         Submitted::Nothing(why) => {
             tracing::info!(why, line, "a forecast did not lead to a request");
-            RollbackRequest::Nothing
+            SubmitOutcome::Nothing
         }
     })
 }
@@ -381,7 +432,7 @@ fn line(request: &Request, command: &str) -> String {
 
 /// Requests the floor that is due, and adds the request to `watched.open` unless it gets a card.
 /// Returns `false` if the caller must try again.
-async fn step(
+async fn request_floor(
     app: &App,
     request: &Request,
     due: Due,
@@ -392,17 +443,17 @@ async fn step(
     let why = format!("step {} of the schedule of {}", due.index + 1, request.id.short());
     let earlier = watched.unplanned.take().filter(|(floor, _)| *floor == due);
     match ask(app, request, "floor", &key, &why, now).await? {
-        RollbackRequest::Request(asked) if asked.state == RequestState::Awaiting => {
+        SubmitOutcome::Request(asked) if asked.state == RequestState::Awaiting => {
             if let Some(place) = place(app, request) {
                 app.ledger.show(asked.id, place).await?;
             }
         }
         // Show no card for a request that runs without approval. The audit log contains it.
-        RollbackRequest::Request(asked) => watched.open.push((due, asked.id)),
-        RollbackRequest::Refused(refusal) => {
+        SubmitOutcome::Request(asked) => watched.open.push((due, asked.id)),
+        SubmitOutcome::Refused(refusal) => {
             report_failed_floor(app, request, due, &refusal.to_string()).await?;
         }
-        RollbackRequest::NoPlan(why) => {
+        SubmitOutcome::NoPlan(why) => {
             let since = earlier.map_or(now, |(_, since)| since);
             watched.unplanned = Some((due, since));
             if now.duration_since(since) >= REPORT_NO_PLAN_AFTER {
@@ -411,7 +462,7 @@ async fn step(
             }
             return Ok(false);
         }
-        RollbackRequest::Nothing => return Ok(false),
+        SubmitOutcome::Nothing => return Ok(false),
     }
     Ok(true)
 }
@@ -442,7 +493,8 @@ async fn report_failed_floor(app: &App, request: &Request, due: Due, why: &str) 
     let Some(place) = place(app, request) else { return Ok(()) };
     let what = if due.is_last { "restore the original minimum" } else { "set the scheduled minimum" };
     let card = Card {
-        // The reason can show the state of the target, so approvers get no exception.
+        // The text `why` can show the state of the target. Approvers therefore need the same read
+        // permission as everybody else.
         guard: Guard::all([Guard::request(request), guard::no_plan("floor", &request.plan.target).into()]),
         text: Some(format!("{why} Type `{}` to try again.", line(request, "floor"))),
         ..Card::titled(Tone::Urgent, format!("{}: could not {what}", request.plan.summary))
@@ -452,18 +504,23 @@ async fn report_failed_floor(app: &App, request: &Request, due: Due, why: &str) 
 }
 
 /// Requests a rollback of the autoscaler. Returns `false` if the caller must try again.
-async fn put_back(app: &App, request: &Request, why: &str, now: Timestamp) -> Result<bool, LedgerError> {
+async fn request_rollback(
+    app: &App,
+    request: &Request,
+    why: &str,
+    now: Timestamp,
+) -> Result<bool, LedgerError> {
     let key = format!("watch/{}", request.id);
     let place = place(app, request);
     match ask(app, request, "hpa rollback", &key, why, now).await? {
-        RollbackRequest::Request(asked) => {
+        SubmitOutcome::Request(asked) => {
             if let Some(place) = place {
                 app.ledger.show(asked.id, place).await?;
             }
         }
         // The policy file does not allow the forecast to make requests, so a person must type the
         // command.
-        RollbackRequest::Refused(refusal) => {
+        SubmitOutcome::Refused(refusal) => {
             let line = line(request, "hpa rollback");
             let card = Card {
                 guard: Guard::request(request),
@@ -476,7 +533,7 @@ async fn put_back(app: &App, request: &Request, why: &str, now: Timestamp) -> Re
                 app.ledger.post(&key, place, None, &draw::json(&card)).await?;
             }
         }
-        RollbackRequest::NoPlan(_) | RollbackRequest::Nothing => return Ok(false),
+        SubmitOutcome::NoPlan(_) | SubmitOutcome::Nothing => return Ok(false),
     }
     Ok(true)
 }

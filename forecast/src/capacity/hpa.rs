@@ -47,8 +47,8 @@ pub struct HpaInput<'a> {
 
 #[derive(Debug, Clone)]
 pub struct Proposal {
-    /// Why the autoscaler's minimum does not follow the forecast.
-    /// In this case, `proposed` is the current autoscaler, or a purely reactive one.
+    /// Why the autoscaler's minimum does not follow the forecast. If this is set, `proposed` is the
+    /// current autoscaler, or a purely reactive one if the workload has none.
     pub keep: Option<ReasonToKeep>,
     /// The accuracy of the forecast in its backtest.
     pub record: Option<BacktestAccuracy>,
@@ -276,8 +276,9 @@ impl RecentLoad<'_> {
     }
 }
 
-/// Returns the best target utilisation. Prefers targets that improve on the current autoscaler,
-/// then the shortest shortage (if it exceeds the current one), then the lowest cost.
+/// Returns the best target utilisation. Targets that improve on the current autoscaler come first.
+/// Among them, the shortest shortage wins, and then the lowest cost. All shortages that are no
+/// longer than the current one count as equal.
 fn cheapest(
     before: &RecentLoad<'_>,
     proposed: &Autoscaler,
@@ -321,8 +322,8 @@ fn most(proposed: &Autoscaler, ahead: &Array1<f64>, schedule: &[ScheduledMinimum
     foreseen.max(floors).max(proposed.max).max(proposed.min)
 }
 
-/// Simulates both autoscalers on equally likely load scenarios.
-/// Each scenario is a quantile of the forecast, because forecast errors usually persist.
+/// Simulates both autoscalers on equally likely load scenarios. Each scenario follows one quantile
+/// of the forecast throughout, because a forecast that is too low or too high usually stays so.
 fn expected(
     forecast: &Option<Forecast>,
     past: &Array1<f64>,
@@ -341,7 +342,7 @@ fn expected(
             futures.iter().map(|load| replay(load, step, pod, spec, floors, replicas)).collect();
         ReplayOutcome::mean(&told)
     };
-    // The minimum follows the schedule, so the simulation starts from its lowest value.
+    // The schedule can only raise `min`, so set `min` to the lowest scheduled value.
     let low = schedule.iter().map(|floor| floor.replicas).min().unwrap_or(proposed.min);
     let scheduled = Autoscaler { min: low.min(proposed.min), ..proposed.clone() };
     Comparison { current: all(current, &[]), proposed: all(&scheduled, schedule) }

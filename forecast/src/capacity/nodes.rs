@@ -53,8 +53,8 @@ pub fn pack(shape: &NodeCapacity, groups: &[PodGroup]) -> Packing {
             continue;
         }
         packing.misfits = packing.misfits.saturating_add(group.count - count);
-        // All pods of a group have the same size.
-        // A node without room for one has none for the next, so the search never goes back.
+        // All pods of a group have the same size. So if one pod does not fit on a node, the next
+        // pods can skip that node.
         let mut node = 0;
         for _ in 0..count {
             while packing.nodes.get(node).is_some_and(|used| !fits(shape, used, &group.size)) {
@@ -89,8 +89,8 @@ fn fits(shape: &NodeCapacity, (used, pods): &(Size, u32), size: &Size) -> bool {
         && used.memory + size.memory.max(0.0) <= shape.free.memory
 }
 
-/// Returns the smallest number of nodes, spread evenly over `zones`, of which `needed` remain when
-/// the largest zone and one more node fail. With a single zone, only one node fails.
+/// Returns how many nodes to spread evenly over `zones` so that `needed` nodes survive a failure.
+/// The failure takes the largest zone and one more node, or only one node if there is one zone.
 pub fn with_headroom(needed: u32, zones: u32) -> u32 {
     if needed == 0 {
         return 0;
@@ -100,8 +100,8 @@ pub fn with_headroom(needed: u32, zones: u32) -> u32 {
         let zone = if zones == 1 { 0 } else { nodes.div_ceil(zones) };
         nodes.saturating_sub(zone).saturating_sub(1)
     };
-    // A zone contains at most half of the nodes, rounded up.
-    // So `2 * needed + 3` nodes are always enough.
+    // A failed zone takes at most half of the nodes, rounded up. So `2 * needed + 3` nodes are
+    // always enough.
     let (mut low, mut high) = (needed, needed.saturating_mul(2).saturating_add(3));
     while low < high {
         let middle = low + (high - low) / 2;
@@ -163,8 +163,8 @@ impl Growth {
         Some(Growth { level: level * unit, slope: slope * unit, slope90, slope975, days: count })
     }
 
-    /// Returns the days until usage reaches `capacity`: at the expected growth, and at the growth
-    /// that is exceeded with a probability of 10 % and 2.5 %. `None` means more than a year.
+    /// Returns the days until usage reaches `capacity`, for three growth rates: `slope`, `slope90`
+    /// and `slope975`. `None` means more than a year.
     pub fn runs_out(&self, capacity: f64) -> [Option<f64>; 3] {
         [self.slope, self.slope90, self.slope975].map(|slope| {
             let room = capacity - self.level;
@@ -176,8 +176,8 @@ impl Growth {
         })
     }
 
-    /// Returns the factor by which usage grows during `after` if it grows by `slope90` per day.
-    /// It is at least 1.
+    /// Returns the factor by which usage grows during `after`, at a daily growth of `slope90`. The
+    /// factor is at least 1.
     pub fn factor(&self, after: Duration) -> f64 {
         let grown = self.level + self.slope90 * after.as_secs_f64() / 86_400.0;
         let factor = grown / self.level;
@@ -222,8 +222,8 @@ mod tests {
         assert_eq!(with_headroom(5, 1), 6);
         // With 11 nodes in three zones, the largest zone has 4 nodes, and 11 - 4 - 1 = 6.
         assert_eq!(with_headroom(6, 3), 11);
-        // With three nodes in two zones, one zone has two nodes.
-        // Losing it and one more node would leave none.
+        // Three nodes in two zones are too few: losing the zone with two nodes and one more node
+        // would leave none.
         assert_eq!(with_headroom(1, 2), 4);
     }
 

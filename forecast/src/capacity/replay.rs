@@ -88,8 +88,9 @@ impl ScalingRules {
         ScalingRules { window: Duration::from_secs(300), policies: vec![policy], select: Select::Max }
     }
 
-    /// Returns the number of replicas up to (or down to) which the policies allow scaling. `same`
-    /// contains the earlier changes in this direction, `other` those in the opposite direction.
+    /// Returns the replica limit that the scaling policies set: the maximum if `up`, otherwise the
+    /// minimum. `same` contains the earlier changes in this direction, `other` those in the
+    /// opposite direction.
     fn limit(&self, current: u32, now: u64, same: &RecentChanges, other: &RecentChanges, up: bool) -> u32 {
         let allowed = self.policies.iter().map(|policy| {
             let changed = |history: &RecentChanges| history.within(now, policy.period) as f64;
@@ -134,8 +135,8 @@ impl RecentChanges {
 
 struct Controller<'a> {
     spec: &'a Autoscaler,
-    /// The recent recommendations as `(second, replicas)`,
-    /// as long as one of the stabilization windows includes them.
+    /// The recent recommendations as `(second, replicas)`. Each is kept until it is older than both
+    /// stabilization windows.
     recommended: VecDeque<(u64, u32)>,
     ups: RecentChanges,
     downs: RecentChanges,
@@ -239,8 +240,7 @@ pub struct ReplayOutcome {
     pub slack: f64,
     /// Minutes in which the load exceeded the requests of the ready pods.
     pub under_minutes: f64,
-    /// The capacity that was missing in those minutes,
-    /// multiplied by its duration, such as core hours.
+    /// The missing capacity, summed over the time of the shortages, for example in core hours.
     pub missing: f64,
     /// How often the number of replicas changed.
     pub events: u32,

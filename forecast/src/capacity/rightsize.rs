@@ -85,8 +85,8 @@ impl Histogram {
         self.most = self.most.max(used);
     }
 
-    /// Records an out-of-memory kill. `used` is the memory usage or limit at that time.
-    /// The histogram gets a larger sample, which would probably have been enough.
+    /// Records an out-of-memory kill. `used` is the memory usage or limit at that time. Adds a
+    /// sample above `used`, as an estimate of the memory that the container needed.
     pub fn out_of_memory(&mut self, used: f64, age: Duration) {
         self.add((used * BUMP).max(used + BUMP_BYTES), age);
     }
@@ -150,8 +150,8 @@ pub fn advise(seen: &Histogram, now: (Option<f64>, Option<f64>), least: f64) -> 
     let days = seen.oldest.as_secs_f64() / 86_400.0;
     let with_margin = |share: f64| (seen.percentile(share) * MARGIN).max(least);
     let request = with_margin(seen.resource.percentile());
-    // The confidence interval of the recommender. After one day, the upper bound is twice as high.
-    // After a week, it is a seventh higher.
+    // The confidence interval of the recommender. With one day of history, the upper bound is twice
+    // the 95th percentile with its margin. With a week, it is 8/7 of that value.
     let upper = (with_margin(0.95) * (1.0 + 1.0 / days)).max(request);
     let lower = (with_margin(0.5) * (1.0 + 0.001 / days).powi(-2)).min(request);
     let limit = match (seen.resource, now) {

@@ -8,7 +8,7 @@ use ndarray::{Array1, Array2, ArrayView1, Axis, s};
 
 /// The weight of a member is proportional to `error ^ -SHARPNESS`.
 const SHARPNESS: f64 = 3.5;
-/// Smaller errors count as equal. The unit is the mean absolute deviation of the series.
+/// Errors below this value count as equal. The unit is the mean absolute deviation of the series.
 const NEGLIGIBLE: f64 = 1e-6;
 
 /// The origins of the backtest, and how many steps to forecast from each of them.
@@ -71,8 +71,8 @@ impl BacktestResults {
         });
         let mut combined = Array2::zeros(actual.dim());
         for (origin, mut row) in combined.rows_mut().into_iter().enumerate() {
-            // Test periods overlap by half,
-            // so the neighbouring origins contain some of the same values.
+            // Test periods overlap by half, so neighbouring origins share actual values with this
+            // one. If there are enough origins, compute the weights without these neighbours.
             let nearest = if plan.origins.len() > 3 { 1 } else { 0 };
             let unseen: Vec<usize> =
                 (0..plan.origins.len()).filter(|other| other.abs_diff(origin) > nearest).collect();
@@ -117,8 +117,9 @@ pub(crate) fn combine<'a>(
         .collect()
 }
 
-/// Returns the mean of the central half of the weight, without the lowest and highest quarter.
-/// It is as robust as the weighted median, but changes smoothly.
+/// Returns the weighted mean of `(value, weight)` pairs, without the lowest and the highest values
+/// that each make up a quarter of the weight. The result is as robust as the weighted median, but
+/// changes smoothly.
 fn central_mean(pairs: impl Iterator<Item = (f64, f64)>) -> f64 {
     let mut pairs: Vec<(f64, f64)> = pairs.collect();
     pairs.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
@@ -165,7 +166,7 @@ mod tests {
     #[test]
     fn the_central_mean_ignores_the_outer_quarters_of_the_weight() {
         let pairs = [(1000.0, 0.2), (1.0, 0.3), (2.0, 0.3), (-500.0, 0.2)];
-        // The central half of the weight contains 0.25 for the value 1 and 0.25 for the value 2.
+        // Without the outer quarters, the values 1 and 2 remain, each with a weight of 0.25.
         assert!((central_mean(pairs.into_iter()) - 1.5).abs() < 1e-12);
         assert_eq!(central_mean([(7.0, 1.0)].into_iter()), 7.0);
     }

@@ -51,8 +51,8 @@ impl ErrorDistribution {
         if self.signed.is_empty() || p == 0.5 {
             return 0.0;
         }
-        // Use the signed and the absolute errors in equal parts,
-        // because the pool is too small to determine the asymmetry.
+        // Average the estimates from the signed and from the absolute errors. The pool is too small
+        // to show reliably whether errors are larger in one direction.
         let both = at_rank(&self.absolute, (2.0 * p - 1.0).abs());
         let side =
             if p > 0.5 { at_rank(&self.signed, p).max(0.0) } else { at_rank(&self.signed, p).min(0.0).abs() };

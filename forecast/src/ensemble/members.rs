@@ -15,7 +15,7 @@ use ndarray::{Array1, ArrayView1, Axis, array, s};
 /// The methods that repeat a recent median use windows of these lengths.
 /// With a window of 1, this is the naive method.
 const WINDOWS: [usize; 4] = [1, 6, 24, 72];
-/// The seasonal median uses this many of the shortest seasons, usually a week of days.
+/// Number of cycles that the seasonal median uses for the shortest season, usually seven days.
 const DAYS: usize = 7;
 const WEEKS: usize = 4;
 

@@ -46,8 +46,8 @@ impl Ensemble {
         let learned = plan.origins[0];
         let filled = fill(observed.clone());
         let periods = periods(&options.seasons, series, &filled, learned);
-        // Damp the trend.
-        // Over the whole horizon, it grows by less than half as much as without damping.
+        // Damp the trend, so that it grows by less than half of its undamped growth over the
+        // horizon.
         let damping = 1.0 - 2.0 / (options.horizon as f64 + 1.0).max(2.0);
         let structure = PiecewiseLinear::of(&filled, &periods, damping);
         let shape = structure.values(0, length);

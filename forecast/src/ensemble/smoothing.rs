@@ -61,8 +61,8 @@ impl Smoothing {
         Smoothing { profile, weight: THETA_WEIGHTS[best], drift, level: levels[best], seen: values.len() }
     }
 
-    /// Returns the level after the last of `values`.
-    /// These must start with the values that `level` already includes.
+    /// Returns the level after the last of `values`. The first `seen` values are skipped, because
+    /// `level` already includes them.
     fn level_after(&self, values: ArrayView1<'_, f64>) -> f64 {
         let profile = self.profile.iter().cycle().skip(self.seen % self.profile.len());
         let newest = values.slice_move(s![self.seen..]);

@@ -109,7 +109,7 @@ impl Design {
     /// and with the hinge functions.
     pub fn project(&self, values: ArrayView1<'_, f64>) -> (Array1<f64>, Array1<f64>) {
         let n = self.length as f64;
-        // Going backwards, the sum of all partial sums is the scalar product with a ramp.
+        // To get the scalar product with a ramp, go backwards and add up the running sums.
         let (mut sum, mut ramp) = (0.0, 0.0);
         let mut ramp_from = |start: usize, end: usize| {
             for value in values.slice(s![start..end]).iter().rev() {

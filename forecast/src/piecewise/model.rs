@@ -96,8 +96,8 @@ impl PiecewiseLinear {
         }
     }
 
-    /// Returns the trend `place` steps after the first value.
-    /// After the last value, it continues with the last slope, damped.
+    /// Returns the trend `place` steps after the first value. Beyond the last value, the trend
+    /// continues with its last slope, damped.
     fn trend_at(&self, place: f64) -> f64 {
         let end = (self.length - 1) as f64;
         let (inside, beyond) = (place.min(end), (place - end).max(0.0));

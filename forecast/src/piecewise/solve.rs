@@ -34,7 +34,7 @@ impl Design {
             let mut coefficients = self.inverse.dot(&fixed);
             match (trend, deviation) {
                 (Trend::Flat, _) => {
-                    // Use the least-squares solution for a slope of zero.
+                    // Adjust the coefficients to the best fit whose slope is zero.
                     let share = coefficients[1] / self.inverse[[1, 1]];
                     coefficients.scaled_add(-share, &self.inverse.row(1));
                     coefficients[1] = 0.0;

@@ -22,7 +22,8 @@ pub fn source(cluster: &str) -> String {
 }
 
 /// Converts a finding to an event. The event always starts now, even if the finding is older.
-/// Otherwise it could look outdated after somebody had accepted the finding for a while.
+/// Accepting a finding ends its alert. When the acceptance expires, an event with the old start
+/// time would look like a late copy, and would be ignored.
 pub fn event(cluster: &str, check: &str, advice: &Advice, found: &StoredFinding, now: Timestamp) -> Event {
     let StoredFinding { id, namespace, kind, name, detail, .. } = found;
     let named = |wanted: &str| (kind == wanted).then(|| name.clone());

@@ -76,8 +76,9 @@ pub fn event(cluster: &str, change: &ProblemChange, epoch: i64) -> Event {
     let fingerprint = Fingerprint::new(Origin::Event, name, cluster, identifying);
     let workload = home.workload.as_ref();
     let word = if state == State::Firing { "began" } else { "ended" };
-    // A problem in a status can begin again with the same `since`, so each report needs its own id.
-    // A warning with the same time is the same warning.
+    // A problem from an object's status can begin again with the same `since`, so each report gets
+    // a random id. Kubernetes warnings with the same time are the same warning, so they share an id
+    // within an epoch.
     let report = if key.kind.is_only_in_warnings() { epoch.to_string() } else { Uuid::new_v4().to_string() };
     Event {
         id: format!("{fingerprint}/{}/{word}/{report}", since.as_second()),
@@ -87,8 +88,8 @@ pub fn event(cluster: &str, change: &ProblemChange, epoch: i64) -> Event {
         severity: severity(key.kind),
         state,
         started: *since,
-        // The real end is unknown. A watcher that catches up sees it late, and the problem may have
-        // begun again since.
+        // The real end time is unknown. A watcher that is catching up notices the end late, and the
+        // problem may have begun again in the meantime.
         ended: None,
         subject: Subject {
             cluster: Some(cluster.into()),

@@ -78,8 +78,8 @@ impl Messages {
         let text = pattern(found.per.get("message").map_or("", String::as_str));
         let is_recent = |message: &LogMessage| now.duration_since(message.first).as_hours() == 0;
         let at = match self.find(&text) {
-            // The agent reports a warning only when it is repeated.
-            // Its pattern is therefore already known.
+            // The agent reports a warning only after the warning has repeated. By then its pattern
+            // is already known, so a recently added pattern still counts as new.
             Some(at) if found.rule != NEW_ERROR && is_recent(&self.messages[at]) => at,
             Some(at) => return self.messages[at].finding.as_ref() == Some(&found.id),
             None => self.add(text, found.rule == NEW_ERROR, found.started, &found.source),

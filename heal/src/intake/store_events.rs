@@ -73,8 +73,8 @@ fn without_secrets(mut event: Event) -> Event {
     event
 }
 
-/// Adds an idempotency key, by which the database recognises a repeated event.
-/// Replaces times in the future with `now`, because later events would look old after them (G11).
+/// Adds an idempotency key, by which the database recognises a repeated event. Replaces times in
+/// the future with `now`. Otherwise later events would look outdated in comparison (G11).
 fn new_event(intake: &str, has_ids: bool, event: Event, now: Timestamp) -> NewEvent {
     // Use the id from before secrets were hidden, because ids that differ only in a secret belong
     // to different events.

@@ -53,8 +53,9 @@ pub async fn close(healer: &Healer, now: Timestamp) -> Result<u64, LedgerError> 
     Ok(closed)
 }
 
-/// Returns the event that closes a problem. The end equals the start,
-/// because the real end is unknown. So a later watcher can report the same problem again.
+/// Returns the event that closes a problem. The real end time is unknown, so the event uses the
+/// start time. If a later watcher reports the same problem again, its event then does not look
+/// outdated.
 fn resolved(event: Event, epoch: i64) -> Event {
     Event {
         id: format!("{}/{}/unwatched/{epoch}", event.fingerprint, event.started.as_second()),

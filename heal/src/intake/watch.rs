@@ -23,8 +23,8 @@ const RETRY: Duration = Duration::from_secs(2);
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
 /// Minimum time between two restarts of a watcher because the database rejected objects. Each
-/// restart lists the whole cluster. This must be longer than the expiry of warnings, which begins
-/// again with each restart.
+/// restart lists the whole cluster. This time must be longer than the expiry time of warnings,
+/// because each restart resets their expiry.
 const RESTART_EVERY: Duration = Duration::from_secs(30 * 60);
 
 /// How long a batch of problems waits for its workloads while the cluster returns errors.
@@ -65,8 +65,9 @@ async fn follow_registry(healer: Healer, tasks: TaskTracker) {
                 // Both reports belong to the same alert.
                 let watch =
                     |lease: Lease| watch_until_stopped(&healer, &cluster, lease.epoch, &restarted, &stop);
-                // Without `watch = true`, use a different lease. The watcher's usual lease must be
-                // free, so that the module `unwatched` can close the cluster's problems.
+                // If the cluster does not have `watch = true`, use a different lease. The watcher's
+                // usual lease must be free, so that the module `unwatched` can close the cluster's
+                // problems.
                 let name = match cluster.is_watched() {
                     true => lease_name(cluster.name()),
                     false => format!("inventory.{}", cluster.name()),
@@ -111,7 +112,7 @@ async fn watch_until_stopped(
 /// Watches a cluster until an error occurs. Returns the error.
 async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastRestart) -> String {
     let (ledger, name) = (&healer.ledger, cluster.name());
-    // While the cluster does not answer, send one request at a time until it does.
+    // Before starting the watcher, probe the cluster with single requests until it answers.
     if !cluster.answers().await {
         tracing::warn!(
             cluster = name,
@@ -137,7 +138,8 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastR
     let mut has_lost_objects = false;
     loop {
         let WatchUpdate { problems, mut inventory, events } = watcher.next().await;
-        // Problems of controllers come last, because they wait for the cluster.
+        // Report problems of controllers last, because reporting them has to wait for answers from
+        // the cluster.
         let (last, first): (Vec<_>, Vec<_>) = problems.into_iter().partition(|change| {
             let (ProblemChange::Began(problem) | ProblemChange::Ended(problem)) = change;
             problem.key.kind.is_of_controller()
@@ -159,8 +161,9 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastR
         for events in events.chunks(EVENTS) {
             store_events(healer, events).await;
         }
-        // This watcher does not return the lost objects again. A new one compares the cluster with
-        // the database. Until then, the inventory is not current.
+        // This watcher does not report the rejected objects again. Only a new watcher finds them,
+        // by comparing the cluster with the database. Until that restart, the inventory is not
+        // current.
         if has_lost_objects {
             if restarted.renew(Instant::now()) {
                 return "the database rejected a part of the inventory".into();
@@ -210,7 +213,8 @@ async fn report(
         tracing::warn!(%error, cluster = cluster.name(), "could not store the problems of a cluster; trying again");
         tokio::time::sleep(RETRY).await;
     }
-    // `source` names the cluster, and people may read metrics without signing in (G13).
+    // Do not use `source` as the label: it names the cluster, and people can read metrics without
+    // signing in (G13).
     let labels = EventLabels { intake: "kubernetes".into(), outcome: "new" };
     healer.events.get_or_create(&labels).inc_by(events.len() as u64);
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
 
-/// Six hours in seconds. Petrel stores one request rate for each such quarter of a day.
+/// A quarter of a day (six hours) in seconds. Petrel stores one request rate per quarter.
 pub(super) const QUARTER: i64 = 6 * 3600;
 const THREE_DAYS: usize = 12;
 /// An error budget is unknown if its last measurement is older than this.

@@ -44,8 +44,8 @@ impl WorkloadLoad {
         }
     }
 
-    /// Returns when the load became unusual, and the expected load. Returns `None` if the load is
-    /// usual, or if there is no forecast.
+    /// Returns the time at which the load became unusual, and the expected load. Returns `None` if
+    /// the load is usual, or if there is no forecast.
     pub fn judge(
         &mut self,
         load: f64,
@@ -57,8 +57,8 @@ impl WorkloadLoad {
     }
 }
 
-/// Returns when the load became unusual. Ignores changes shorter than [`LASTING`]. `turned` is the
-/// time of the last change, and `reported` the start of the active alert.
+/// Returns the time at which the load became unusual. Ignores changes shorter than [`LASTING`].
+/// `turned` is the time of the last change, and `reported` the start of the active alert.
 fn since(
     turned: &mut Option<Timestamp>,
     is_unusual: bool,

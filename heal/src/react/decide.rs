@@ -51,8 +51,8 @@ pub struct Decider<'a> {
 }
 
 impl Decider<'_> {
-    /// Tries the rules for each active alert. Only the first rule that applies can act.
-    /// If it may not act now, no other rule is tried.
+    /// Tries the rules for each active alert. Only the first rule that applies can act. If that
+    /// rule may not act now, no other rule is tried.
     pub fn decide(&self) -> HealingDecision {
         let HealingState { incident, handling, alerts, .. } = self.state;
         if incident.end.is_some() || handling.course.is_some() {
@@ -145,7 +145,8 @@ impl Decider<'_> {
         }
     }
 
-    /// Calls people, unless this incident has already called them for the same `reason`.
+    /// Notifies people, unless they were already notified about this incident for the same
+    /// `reason`.
     fn escalate_once(
         &self,
         handling: Handling,
@@ -240,7 +241,7 @@ fn why_not(judgement: &Judgement) -> String {
     format!("rule \"{}\" does not apply{miss}", judgement.rule)
 }
 
-/// Returns when the reason to wait ends, if this is known.
+/// Returns the time at which the reason to wait ends, if that time is known.
 fn ends_at(reason: &Reason, silenced_until: Option<Timestamp>) -> Option<Timestamp> {
     match reason {
         Reason::Braked(Braked::Cooling { until }) => Some(*until),

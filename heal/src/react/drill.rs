@@ -1,15 +1,17 @@
-//! Recognises incidents that a drill has caused and ended, so that no rule gets the credit.
+//! Recognises incidents that a drill has caused and ended, so that they do not count as healed by a
+//! rule.
 
 use crate::incident::Incident;
 use jiff::SignedDuration;
 use ledger::{Ledger, Phase, RequestFilter, Result, StepRecord};
 
-/// How many of the newest drills can have caused an incident.
+/// Number of recent drills to check as the possible cause of an incident.
 const DRILLS: u32 = 5;
-/// A fault can be detected before its step is stored as done, and the clocks of replicas differ.
+/// Tolerance for comparing the times of a drill and an incident. A fault can be detected before its
+/// step is stored as done, and the clocks of replicas differ.
 const MARGIN: SignedDuration = SignedDuration::from_secs(5);
 
-/// Returns true if the incident began during a drill, which then had to remove its fault itself.
+/// Returns true if the incident began during a drill, and the drill later undid its own fault.
 pub async fn has_removed_its_fault(ledger: &Ledger, incident: &Incident) -> Result<bool> {
     let (targets, detected) = (incident.group.drill_targets(), incident.times.detected);
     if targets.is_empty() {

@@ -5,12 +5,11 @@ use super::audit::{actor, actor_of, headline};
 use super::owners::Owners;
 use crate::event::{Event, Fingerprint, State};
 use crate::healer::{Healer, Rooms};
-use crate::incident::{Alert, Change, Group, Handling, Incident, STORM_INCIDENTS};
+use crate::incident::{Alert, Change, Group, Handling, Incident, STORM_INCIDENTS, assign_to_incident};
 use jiff::Timestamp;
-use ledger::incident::assign_to_incident;
 use ledger::{
-    AlertRow, BatchChanges, BatchKeys, BatchState, HealingEntry, IncidentId, IncidentRow, Result, Ticker,
-    WaitingEvent, Wake,
+    Actor, AlertRow, BatchChanges, BatchKeys, BatchState, HealingEntry, IncidentId, IncidentRow, Result,
+    Ticker, WaitingEvent, Wake,
 };
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -55,6 +54,8 @@ pub async fn work(healer: Healer) {
 
 /// Applies the next batch of waiting events. Returns how many events it applied.
 /// Returns 0 if another replica is applying events.
+///
+/// Only tests call this function. The server runs [`work`].
 pub async fn fold(healer: &Healer, owners: &Owners, now: Timestamp) -> Result<u32> {
     let waiting = healer.ledger.waiting_events(BATCH).await?;
     Box::pin(fold_batch(healer, owners, waiting, now)).await
@@ -67,21 +68,21 @@ async fn fold_batch(
     now: Timestamp,
 ) -> Result<u32> {
     let count = waiting.len() as u32;
-    let mut fold = BatchKeys::default();
+    let mut keys = BatchKeys::default();
     let mut events = HashMap::new();
     for row in waiting {
-        fold.events.push(row.id);
+        keys.events.push(row.id);
         let Some(event) = row.event else { continue };
         let event = match event.state {
             State::Firing => owners.complete(healer, event).await,
             State::Resolved => event,
         };
-        fold.fingerprints.push(event.fingerprint);
-        fold.groups.push(Group::of(&event));
+        keys.fingerprints.push(event.fingerprint);
+        keys.groups.push(Group::of(&event));
         events.insert(row.id, event);
     }
     let apply = |state| apply_events(state, &events, &healer.rooms, now);
-    let is_done = healer.ledger.fold_events(&fold, now, apply).await?;
+    let is_done = healer.ledger.fold_events(&keys, now, apply).await?;
     Ok(if is_done { count } else { 0 })
 }
 
@@ -213,7 +214,7 @@ impl FoldBatch {
         let mut entries = Vec::new();
         for incident in self.changed_incidents.iter().filter_map(|id| self.incidents.get(id)) {
             let (id, place, severity) = (incident.id, incident.group.to_string(), incident.severity);
-            let mut add = |kind, actor: ledger::Actor, body| {
+            let mut add = |kind, actor: Actor, body| {
                 entries.push(HealingEntry { kind, actor: actor.to_string(), request: None, body });
             };
             if let Some(event) = self.opened.get(&id) {

@@ -49,7 +49,7 @@ impl StepEvent {
         let is_taken = incident.attended_by().is_some();
         let next = match self {
             StepEvent::RequestPending(_) => return Next::Go(course),
-            // An earlier request of `then` has run, but this one has not.
+            // An earlier request of `then` has changed the cluster, but this request was not done.
             StepEvent::RequestEnded { end: StepEnd::NotDone, view, .. } if course.acted && !course.failed => {
                 let is_unneeded = incident.active == 0 && view.steps.is_empty();
                 match view.request.state {
@@ -284,7 +284,8 @@ fn conclude(
     };
     let actor = actor_of(&incident).to_string();
     let entry = |kind, body| HealingEntry { kind, actor: actor.clone(), request: Some(course.id), body };
-    // Readers of the first request see this entry. They may not know the targets of later steps.
+    // Everybody who may read the first request sees this entry. Leave out notes about later steps,
+    // whose targets these readers may not be allowed to see.
     let note = handling.note.as_ref().filter(|_| handling.request == Some(course.id));
     let mut entries = vec![entry(
         kind,

@@ -42,7 +42,7 @@ pub async fn work(healer: Healer) {
             goes_on = ticker.next() => if !goes_on { break },
             Some(ended) = tasks.join_next_with_id() => {
                 let task = ended.map_or_else(|error| error.id(), |(task, ())| task);
-                // Check the incident again: this task blocked its claim.
+                // Check the incident again, because it could not be claimed while this task ran.
                 heard.incidents.extend(busy.remove(&task));
                 ticker.wait(Duration::ZERO);
                 continue;

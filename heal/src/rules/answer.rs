@@ -100,7 +100,8 @@ fn printed(expression: &str, operator: Operator, value: &Value, output: &str) ->
     let Some(text) = find(output).or_else(|| find(&rows(output))) else {
         return unknown("the output does not match");
     };
-    // The expression may have left out the name that marks the value as a secret.
+    // Secrets are recognised by the name before them, and the matched text may lack that name. So
+    // show the value only if it is still visible after hiding the secrets in the whole output.
     let is_open = hide(output).contains(&text) || hide(&rows(output)).contains(&text);
     let visible = shown(&if is_open { hide(&text) } else { HIDDEN.into() });
     let why = format!("the value is {visible}");

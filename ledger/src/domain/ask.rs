@@ -12,8 +12,9 @@ pub struct Ask {
     pub actor: Actor,
     /// The person behind the identity. Machines also have a name here.
     pub person: Person,
-    /// The groups that the person had only from the identity provider. The gate sets them, because
-    /// the session can end before the run starts. Never show them.
+    /// The groups that the person had only from the identity provider. The gate copies them into
+    /// the request, because the person's session can end before the run starts. Never show these
+    /// groups.
     pub oidc_groups: Vec<String>,
     /// The chat room that shows the card first. `None` for the API.
     pub place: Option<Place>,

@@ -63,7 +63,8 @@ impl EventSearch {
 }
 
 /// Returns the name that an object shares with its workload: `checkout` for the pod
-/// `checkout-7d9f8b6c5d-x2x4z`. It finds the events of a workload even after its pods are deleted.
+/// `checkout-7d9f8b6c5d-x2x4z`. A search for this name finds the events of a workload even after
+/// its pods are deleted.
 pub fn family<'n>(kind: &str, name: &'n str) -> &'n str {
     let cut = |name: &'n str, is_generated: fn(&str) -> bool| match name.rsplit_once('-') {
         Some((rest, end)) if is_generated(end) => rest,

@@ -51,7 +51,8 @@ pub enum Condition {
     },
     /// Formulas that are evaluated with the current state of the cluster.
     Live {
-        /// The condition holds when this is true. If missing, it holds when the time limit ends.
+        /// The condition holds when this formula is true. Without a formula, the condition holds
+        /// when the time limit ends.
         until: Option<Formula>,
         fails: Option<Formula>,
         /// The progress to show to people, as a percentage or as `[done, all]`.

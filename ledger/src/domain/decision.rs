@@ -45,7 +45,7 @@ impl Decision {
     }
 
     pub fn needs_pull_request(&self) -> bool {
-        // The reason may start with the name of a target.
+        // Compare only the end, because the reason may start with the name of a target.
         matches!(self, Decision::Refuse { reason, .. } if reason.ends_with(NEEDS_PULL_REQUEST))
     }
 

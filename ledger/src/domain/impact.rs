@@ -45,8 +45,8 @@ pub struct Blast {
     /// Why a person must approve the change, even if the policy allows it without approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub with_person: Option<String>,
-    /// Whether the change conflicts with the manifests of a GitOps tool or Helm, and should be made
-    /// there.
+    /// Whether the change conflicts with the manifests of a GitOps tool or Helm, so that people
+    /// should change the manifests instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_manifests: bool,
     /// Seconds until a GitOps tool will have reverted the change.

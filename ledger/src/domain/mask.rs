@@ -66,8 +66,8 @@ impl Mask<'_> {
             Step::Http { address, body, .. } => {
                 (*address, *body) = (self.formula(address), self.value(body.take()));
             }
-            // The diff of the plan already shows the chart without its secrets. With a digest,
-            // people could brute-force a secret.
+            // Remove the chart, because the plan's diff already shows it without secrets. Remove
+            // the history, because people could use its digests to brute-force a secret.
             Step::Helm { chart, history, .. } => {
                 *chart = Value::Null;
                 history.clear();

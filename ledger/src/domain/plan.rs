@@ -59,7 +59,7 @@ pub struct Flow {
     /// Other objects that the planner has read. The plan can contain values from them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub reads: BTreeSet<ObjectRef>,
-    /// Whether the policy decides about each changed object instead of the target.
+    /// Whether the policy is evaluated for each changed object, instead of once for the target.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub each: bool,
 }
@@ -150,9 +150,9 @@ impl<S: AsRef<Step>> Plan<S> {
         }
     }
 
-    /// Returns the `on stop` blocks to execute if the run ends now. These are the blocks that the
-    /// run has passed, in reverse order. Their step indexes refer to [`Phase::Stop`]. Returns
-    /// nothing if all steps are done.
+    /// Returns the `on stop` blocks to execute if the run ends now. These are the blocks whose
+    /// `OnStop` step the run has already passed, last block first. Their step indexes refer to
+    /// [`Phase::Stop`]. Returns nothing if all steps are done.
     pub fn on_stop(&self, records: &[StepRecord]) -> Vec<StopBlock<'_>> {
         let is_over = |index: u32| {
             records.iter().any(|record| {
@@ -175,8 +175,8 @@ impl<S: AsRef<Step>> Plan<S> {
         passed
     }
 
-    /// Returns when a temporary change ends. Returns `None` unless the run has reached its last
-    /// step, which waits for that time. `records` are the checkpoints of the run.
+    /// Returns the end time of a temporary change. Returns `None` unless the run has reached its
+    /// last step, which waits for that time. `records` are the checkpoints of the run.
     pub fn temporary_until(&self, records: &[StepRecord]) -> Option<Timestamp> {
         let Step::Wait { conditions, within_s } = self.steps.last()?.as_ref() else { return None };
         let is_pause = matches!(conditions.as_slice(), [Condition::Live { until: None, fails: None, .. }]);

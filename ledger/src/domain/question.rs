@@ -93,8 +93,9 @@ impl RunQuestion {
         }
     }
 
-    /// Returns the answer that needs a passkey, if the approval of the request needed one. The
-    /// other answers need none, because they stop the run, undo it, or follow the approved plan.
+    /// Returns the answer that people must confirm with a passkey. This applies only if approving
+    /// the request required a passkey. The other answers need no passkey, because they stop the
+    /// run, undo it, or follow the approved plan.
     pub fn needs_passkey(&self, decision: &Decision) -> Option<RunChoice> {
         let choice = match self.asks {
             Asks::Approval { .. } => RunChoice::Approve,

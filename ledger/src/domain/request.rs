@@ -93,8 +93,8 @@ pub struct Request {
     pub expires_at: Option<Timestamp>,
     /// Who cancelled the request. If it is running, the runner stops at the next safe point.
     pub cancel: Option<Actor>,
-    /// Whether a runner has signed the success. Others can write `state` to the database (G10), so
-    /// code that acts on a success must check this instead.
+    /// Whether a runner has signed the success. An attacker with database access can forge `state`
+    /// (G10), so code that acts on a success must also check this field.
     pub has_succeeded: bool,
     /// When the person asked. Plans use the same time.
     pub created_at: Timestamp,
@@ -166,7 +166,8 @@ impl Request {
         if is_asker || self.ask.started_by() == Some(&vote.person.0) {
             return Err(Refusal::OwnRequest);
         }
-        // A typed vote names no plan, and may have waited in the inbox since an earlier one.
+        // A typed vote does not say which plan it is for. It may have waited in the inbox while the
+        // plan changed, so refuse a vote that is older than the current plan.
         let is_older = self.revision > 1
             && self.expires_at.is_some_and(|end| later(vote.at, quorum.within_s.into()) < end);
         if vote.digest != self.digest || is_older {
@@ -277,7 +278,7 @@ impl Request {
         Some(Wait { until, at: Some(at) })
     }
 
-    /// Returns when an approval given at `now` expires.
+    /// Returns the expiry time of an approval given at `now`.
     fn approved_until(&self, now: Timestamp) -> Timestamp {
         approval_ends(self.ask.not_before.unwrap_or(now))
     }
@@ -361,7 +362,8 @@ impl Request {
             Decision::Allow { rule } => self.approved(format!("allowed by rule {rule}"), now),
             Decision::Needs { quorum, .. } => {
                 let votes_end = later(now, quorum.within_s.into());
-                // After the planned start and its time limit, an approval would have no effect.
+                // The run must start within a time limit after its planned start. A later approval
+                // would have no effect, so voting ends by then.
                 let expires_at = self.ask.not_before.map_or(votes_end, |at| votes_end.min(approval_ends(at)));
                 Request { expires_at: Some(expires_at), ..self.to(RequestState::Awaiting, None, now) }
             }
@@ -421,7 +423,7 @@ pub fn to_the_microsecond(at: Timestamp) -> Timestamp {
     Timestamp::from_microsecond(at.as_microsecond()).unwrap_or(at)
 }
 
-/// Returns when an approval expires if the run can start at `from`.
+/// Returns the expiry time of an approval whose run can start at `from`.
 pub fn approval_ends(from: Timestamp) -> Timestamp {
     later(from, APPROVAL_LASTS_S)
 }

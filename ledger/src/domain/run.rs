@@ -4,6 +4,9 @@ use crate::{Phase, RequestId, RunId, RunQuestion};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+/// The start of [`Run::progress`] while an undo keeps failing. Cards and gauges test for it.
+pub const NOT_UNDONE_YET: &str = "Not undone yet";
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Run {
     pub id: RunId,

@@ -163,7 +163,7 @@ impl Ledger {
 
     /// Returns the next sealed entries after a position, at most 1,000, in order.
     pub async fn sealed_after(&self, after: i64) -> Result<Vec<Sealed>> {
-        // Positions have no gaps, so 1,000 positions span at most 1,000 seals.
+        // Each seal covers at least one position, so reading 1,000 seals is enough.
         let query = sqlx::query!(
             r#"/* audit.sealed */ select s.first_seq + p.nth - 1 as "seq!", p.id as "id!",
                  encode(substring(s.hash from (32 * (p.nth - 1) + 1)::integer for 32), 'hex') as "hash!",

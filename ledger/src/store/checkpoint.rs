@@ -39,8 +39,8 @@ fn encode(seq: i64, hash: &str, at: Timestamp) -> Option<Vec<u8>> {
     Some([TAG, &seq.to_be_bytes(), &hash, &micros(at).to_be_bytes()].concat())
 }
 
-/// Checks the signature with `trusted_key` (hex). Without it, uses the key in the checkpoint
-/// itself, which reveals damage but not forgery.
+/// Checks the signature with `trusted_key` (hex). If `trusted_key` is `None`, uses the key in the
+/// checkpoint itself. That check detects a damaged checkpoint, but not a forged one.
 pub fn verify_checkpoint(checkpoint: &Checkpoint, trusted_key: Option<&str>) -> bool {
     let check = || {
         let carried = hex::decode(&checkpoint.key).ok()?;

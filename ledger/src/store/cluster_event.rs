@@ -11,8 +11,8 @@ use uuid::Uuid;
 
 /// Events older than this are not stored, because there may be no partition for them.
 const MAX_EVENT_AGE: SignedDuration = SignedDuration::from_hours(24);
-/// A search reads the events of this period first. Most searches find enough there, and planning a
-/// query for all partitions takes longer than running it.
+/// A search first reads only the most recent events, as far back as this period. Most searches find
+/// enough there, and planning a query for all partitions takes longer than running it.
 const FIRST_SEARCH_PERIOD: SignedDuration = SignedDuration::from_hours(12);
 
 impl Ledger {

@@ -167,8 +167,8 @@ impl Ledger {
         Ok(rows.into_iter().map(|row| (Place(row.place), row.error.unwrap_or_default())).collect())
     }
 
-    /// Lists rooms that kept refusing cards until Petrel gave up within the last day, with the
-    /// number of cards and the last reason.
+    /// Lists the rooms in which Petrel gave up a delivery within the last day, because the room
+    /// kept refusing the card. Each room comes with the number of such cards and the last reason.
     pub async fn rooms_given_up(&self) -> Result<Vec<(Place, u64, String)>> {
         let query = sqlx::query!(
             r#"select place, count(*) as "count!", (array_agg(error order by given_up_at desc))[1] as last_error

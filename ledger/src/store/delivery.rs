@@ -3,7 +3,7 @@
 
 use super::encrypted::decrypt;
 use super::inbox::reply_address;
-use super::outbox::said_card;
+use super::outbox::encryption_context;
 use crate::store::time::timestamp;
 use crate::{Actor, CardId, InboxId, IncidentId, Keys, Ledger, NotAnActor, Place, RequestId, Result, sql};
 use chrono::{DateTime, Utc};
@@ -15,8 +15,8 @@ use uuid::Uuid;
 /// Delay before retrying a card that this replica cannot read. A newer replica may be able to read
 /// it.
 const UNREADABLE_RETRY: Duration = Duration::from_secs(60);
-/// Petrel stops trying to deliver a card that no replica could read for this long. It may be
-/// forged.
+/// If no replica can read a card for this long, Petrel stops trying to deliver it. Such a card may
+/// be forged.
 const UNREADABLE_PATIENCE: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Debug, PartialEq)]
@@ -123,7 +123,7 @@ impl DeliveryRow {
             return Err("the card would replace another message".into());
         }
         let (key, said) = (self.key.as_deref().unwrap_or_default(), self.said.as_deref().unwrap_or_default());
-        decrypt(keys, &said_card(key, &self.place, self.only_for.as_deref()), said)
+        decrypt(keys, &encryption_context(key, &self.place, self.only_for.as_deref()), said)
     }
 
     fn delivery(self, keys: &Keys) -> Result<Delivery, String> {

@@ -134,7 +134,8 @@ impl Ledger {
 
     /// Whether a person accepted exactly this configuration.
     fn is_accepted(&self, accepted: &Acceptance<'_>, signature: &str) -> bool {
-        // An old acceptance is not forged, but it does not say which configuration it is about.
+        // Older versions of Petrel signed acceptances without the configuration. Such an acceptance
+        // does not count, but must not be reported as forged.
         if self.keys.verify("accepted version", &Acceptance { config: None, ..*accepted }, signature) {
             return false;
         }

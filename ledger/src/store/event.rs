@@ -123,8 +123,8 @@ impl Ledger {
         query.fetch_all(&self.pool).await.map_err(sql("find clusters that are not watched any more"))
     }
 
-    /// Returns the last event of this source for each active alert of a cluster. Events that have
-    /// not been applied to incidents yet count too: they can begin and end alerts.
+    /// For each active alert of a cluster, returns the last event from this source. Events that
+    /// have not been applied to incidents yet count too: they can begin and end alerts.
     pub async fn active_reports(&self, cluster: &str, source: &str) -> Result<Vec<Event>> {
         let wrong = sql("read the active alerts of a cluster");
         // Read the waiting events first. Otherwise both queries could miss an event that is applied

@@ -12,8 +12,8 @@ use sqlx::PgConnection;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Maximum age of a message. Without this limit, an attacker could replay a message after Petrel
-/// has deleted it (`migrations/0026_signed.sql`).
+/// Maximum age of a message. Without this limit, an attacker could insert a signed message again
+/// after Petrel has deleted the original (`migrations/0026_signed.sql`).
 const OLDEST: SignedDuration = SignedDuration::from_hours(5 * 24);
 
 /// A command or a click of a person.
@@ -105,8 +105,8 @@ fn reply_of(event: Uuid, place: &str) -> impl Serialize {
 }
 
 /// Decrypts the reply address of an event. Returns `None` if the address is forged, or if an older
-/// version stored it as clear text. The answer can then be lost, for example in a Slack channel
-/// without Petrel's app.
+/// version stored it as clear text. Without the address, Petrel may be unable to answer, for
+/// example in a Slack channel that its app has not joined.
 pub(super) fn reply_address(keys: &Keys, event: Uuid, place: &str, column: Option<&str>) -> Option<String> {
     decrypt::<String>(keys, &reply_of(event, place), column?)
         .inspect_err(|_| tracing::warn!(%event, "cannot decrypt a reply address; answering without it"))
@@ -191,9 +191,9 @@ impl Ledger {
         row.map(|row| row.inbound(&self.keys).map_err(corrupt)).transpose()
     }
 
-    /// Claims unhandled events, oldest first (`SKIP LOCKED`). Events are free if their claim has
-    /// expired, or if their worker has lost its connection to the database. That worker may still
-    /// be running, so handling an event must be idempotent.
+    /// Claims unhandled events, oldest first (`SKIP LOCKED`). An event can be claimed again if its
+    /// claim has expired, or if its worker has lost the connection to the database. That worker may
+    /// still be running, so handling an event must be idempotent.
     ///
     /// Rejects events that are too old or have no valid signature. Skips events that only a newer
     /// version can read. Stops trying after a hundred claims.

@@ -329,8 +329,9 @@ impl Ledger {
         Ok(self.readable("version", &row.config))
     }
 
-    /// Whether Petrel signed this version. Only a wrong signature counts as a forged row, because
-    /// versions can be older than migration 0169, or than all keys in the key file.
+    /// Whether Petrel signed this version. A missing signature or an unknown key is not reported as
+    /// forgery, because the version can be older than migration 0169 or than all keys in the key
+    /// file.
     pub(super) fn is_signed_version(&self, version: &SignedVersion<'_>, signature: Option<&str>) -> bool {
         let Some(signature) = signature.filter(|signature| self.keys.has_key_of(signature)) else {
             return false;
@@ -385,7 +386,8 @@ async fn store_versions(
     for ((object, namespace, configurations), before) in seen.iter_mut().zip(before) {
         let (mut number, stored_at, mut before, mut is_signed) = before.unwrap_or_default();
         for configuration in configurations.iter_mut() {
-            // `changes` can copy the replicas of the previous version. Never sign forged ones.
+            // `changes` can copy the number of replicas from the previous version. If that version
+            // is unsigned, use a clone, so that Petrel never signs a forged number.
             let changes = match (number, is_signed) {
                 (0, _) => Vec::new(),
                 (_, true) => configuration.changes(&before),

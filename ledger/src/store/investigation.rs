@@ -51,8 +51,9 @@ impl Investigation {
 
 impl Ledger {
     /// Starts an investigation, unless this identity is already investigating the incident. A
-    /// person may start `per_hour` investigations with all `identities` together. If that limit is
-    /// reached, returns when the next one is possible.
+    /// person may start `per_hour` investigations per hour, counted over all of the person's
+    /// `identities`. If that limit is reached, returns the time at which the next investigation may
+    /// start.
     pub async fn begin_investigation(
         &self,
         asked: &Investigation,
@@ -157,9 +158,9 @@ impl Ledger {
         query.fetch_one(&self.pool).await.map_err(sql("add up the cost of investigations"))
     }
 
-    /// Stores the answer as `card`, and posts it as `said`. If `only_for` names a person, only this
-    /// person sees it. Does nothing if another worker was faster. `about` becomes part of the log
-    /// entry.
+    /// Ends an investigation: stores `card` as its answer, and posts the card `said` in its chat
+    /// room. If `only_for` names a person, only this person sees the posted card. Does nothing if
+    /// another worker was faster. `about` becomes part of the log entry.
     pub async fn end_investigation(
         &self,
         asked: &Investigation,

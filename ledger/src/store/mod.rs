@@ -157,9 +157,9 @@ impl Ledger {
                 // Keepalives do not apply while sent data is unacknowledged. In milliseconds.
                 ("tcp_user_timeout", "30000"),
             ])
-            // Statements find rows by key, so planning each call would take longer than running it.
-            // The generic plan assumes that a bound `LIMIT` selects 10 % of a table, so lists write
-            // their limit into the text of the statement.
+            // Use generic plans: statements find rows by key, so planning each call would take
+            // longer than running it. The generic plan assumes that a bound `LIMIT` selects 10 % of
+            // a table, so lists write their limit into the text of the statement.
             .options([("plan_cache_mode", "force_generic_plan")])
             // Generic plans are cached. A sequential scan that was chosen for a small table would
             // stay in use after the table has grown.

@@ -111,7 +111,7 @@ pub(super) async fn post_card(
          )
          insert into delivery (card, place, only_for, wanted) select id, $4, $5, 1 from said returning card",
         CardId::new().0,
-        encrypt(keys, &said_card(key, &place.0, only_for), card),
+        encrypt(keys, &encryption_context(key, &place.0, only_for), card),
         key,
         place.0,
         only_for
@@ -122,7 +122,7 @@ pub(super) async fn post_card(
 
 /// Identifies a card for encryption. Without the key file, nobody can forge a card, read a link
 /// code in it, or redirect it to another person or room.
-pub(super) fn said_card<'a>(
+pub(super) fn encryption_context<'a>(
     key: &'a str,
     place: &'a str,
     only_for: Option<&'a str>,

@@ -36,7 +36,8 @@ pub struct RunWait {
     pub question: Option<RunQuestion>,
     /// Whether other runs may change the target during the wait.
     pub frees_target: bool,
-    /// Whether the change has passed its verification, and only waits for a second look.
+    /// Whether the change has passed its verification, and the run only waits to check the
+    /// conditions once more.
     pub is_verified: bool,
 }
 
@@ -131,8 +132,8 @@ impl Ledger {
         Ok(None)
     }
 
-    /// Claims up to 200 waiting runs that are due. Each run is due again after 5 % of its waiting
-    /// time so far. If this replica dies, another replica does that check.
+    /// Claims up to 200 waiting runs that are due. Each run is due again after 5 % of the time that
+    /// it has already waited. If this replica dies, another replica checks the run then.
     pub async fn due_runs(&self) -> Result<Vec<DueRun>> {
         let query = sqlx::query!(
             "/* run.due */ with due as (
@@ -203,8 +204,9 @@ impl Ledger {
         Some(run)
     }
 
-    /// Lets a worker claim a waiting run. A run that was interrupted by a break-glass request waits
-    /// for a person, but not longer than planned, so that temporary changes still end.
+    /// Lets a worker claim a waiting run. If a break-glass request has interrupted the run, does
+    /// nothing until the planned end of the wait, because the run waits for a person. After that
+    /// time the run wakes anyway, so that temporary changes still end.
     pub async fn wake_run(&self, run: RunId) -> Result<()> {
         let query = sqlx::query!(
             "/* run.wake */ update run set waits_for = null, waits_until = null, due_at = null, watch = null
@@ -305,11 +307,13 @@ impl Ledger {
         let Some(asked) = run.as_ref().and_then(Run::asks) else { return refused(not_asked()) };
         let seen = asked.digest();
         if question.is_some_and(|question| question != seen) {
-            // A break-glass request can replace a question that nobody has answered.
+            // If a break-glass request has replaced the question, nobody may have answered the old
+            // one, so do not refuse with `Answered`.
             let is_paused = matches!(asked.asks, Asks::Paused { .. });
             return refused(if is_paused { not_asked() } else { Refusal::Answered });
         }
-        // A typed answer names no question, and may have waited in the inbox since an earlier one.
+        // A typed answer does not say which question it is for. If it is older than the current
+        // question, it was meant for an earlier question and has waited in the inbox.
         if question.is_none() && given.at < asked.asked_at {
             return refused(Refusal::Answered);
         }

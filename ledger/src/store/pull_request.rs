@@ -15,8 +15,8 @@ pub struct PullRequest {
     /// The address of the pull request's web page.
     pub url: String,
     pub state: PullState,
-    /// The branch for which Petrel opened the pull request. Rows from before migration 0168 have
-    /// none, and neither has their signature.
+    /// The branch for which Petrel opened the pull request. Rows from before migration 0168 have no
+    /// branch, so their signature does not include this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<String>,
 }

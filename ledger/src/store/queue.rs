@@ -119,7 +119,8 @@ impl Ledger {
     }
 
     /// Returns the claim if the request, its plan and its approval have valid signatures. Otherwise
-    /// ends the run, unless its key may be too new for this replica.
+    /// ends the run. If a newer key or a newer version of Petrel may have signed the request, first
+    /// leaves the run to other replicas for some attempts.
     async fn approved_claim(&self, row: ClaimedRow, now: Timestamp) -> Result<Option<Claim>> {
         let request: RequestRow = read(&row.request)?;
         let id = RequestId(request.id);
@@ -165,8 +166,8 @@ impl Ledger {
                 return self.end_forged(id, NO_PLAN, now).await;
             }
         };
-        // Without its checkpoints, the run could repeat a step. Read them also for the first
-        // attempt, whose number could be forged.
+        // Without its checkpoints, the run could repeat a step. Read them even on the first
+        // attempt, because the attempt number could be forged.
         let Some(steps) = self.steps(run.id).await? else {
             return self.end_forged(id, UNSIGNED_STEP, now).await;
         };

@@ -301,7 +301,8 @@ pub enum Decided {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Related {
     Nothing,
-    /// The command that created the request. Its trace and the request have the same id.
+    /// A typed command created the request. The request gets this id, which the command's trace
+    /// already has.
     Line(RequestId),
     /// An older request whose card shows the new request from now on. The older request stays open
     /// until somebody cancels it.

@@ -56,8 +56,9 @@ pub(super) struct RequestRow {
     pub success_signature: Option<String>,
 }
 
-/// The column `decision`, which [`SignedPlan`] covers. A new signed column for the groups would
-/// look forged to the previous version during an upgrade.
+/// The column `decision`, which [`SignedPlan`] covers. It also holds `oidc_groups`. If the groups
+/// had their own signed column, the previous version of Petrel would consider the row forged during
+/// an upgrade.
 #[derive(Serialize, Deserialize)]
 struct StoredDecision {
     #[serde(flatten)]
@@ -213,8 +214,9 @@ impl Ledger {
         row.is_some_and(|row| self.has_signed(&row) && row.request().is_err())
     }
 
-    /// Returns who cancelled a request. A cancellation without a valid signature names nobody, but
-    /// counts. Otherwise an attacker could damage the signature of a real one.
+    /// Returns who cancelled a request. A cancellation without a valid signature still counts, with
+    /// an unknown actor. Otherwise an attacker could undo a real cancellation by damaging its
+    /// signature.
     pub(super) fn cancelled_by(
         &self,
         id: RequestId,

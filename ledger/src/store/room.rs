@@ -27,8 +27,8 @@ pub struct RoomMessage {
     pub card: Option<Value>,
     /// The request or incident that the card shows.
     pub request: Option<RequestId>,
-    /// The queries that a reader must be allowed to run to see a typed message. Cards contain their
-    /// own list. The interfaces define this JSON.
+    /// The queries that a reader must be allowed to run to see a typed message. For a card, this
+    /// list is part of the card. The interfaces define this JSON.
     pub guard: Option<Value>,
     /// When the message was first shown.
     pub at: Timestamp,

@@ -53,7 +53,8 @@ impl Ledger {
     }
 
     async fn seal_on(&self, conn: &mut Option<PgConnection>) -> Result<u64> {
-        // Take the connection out, so that a failed or cancelled call closes it.
+        // Take the connection out of `conn`, so that it is closed if this call fails or is
+        // cancelled.
         let mut open = match conn.take() {
             Some(open) => open,
             None => self.pool.connect_options().connect().await.map_err(sql(SEAL))?,

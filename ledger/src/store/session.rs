@@ -1,5 +1,5 @@
-//! Sessions of people who have signed in. Every session is a row, and signing out lists the ids of
-//! the person's rows as ended. Only cookies from earlier versions of Petrel have no row.
+//! Sessions of people who have signed in. Every session has a row. Signing out records the ids of
+//! all of the person's sessions as ended. Only cookies from earlier versions of Petrel have no row.
 
 use super::rows::each;
 use crate::store::error::corrupt;
@@ -133,9 +133,10 @@ impl Ledger {
 
     /// Whether the person has signed out since this session began. `expires` is its expiry time.
     ///
-    /// A terminal has exactly the expiry time of the browser that signed it in. So it ends with
-    /// that browser, even if it was stored after the sign-out. Only for a cookie without a row does
-    /// the result depend on the clocks of two replicas.
+    /// A terminal session has exactly the same expiry time as the browser session that signed it
+    /// in. The shared time links them: the terminal session ends with the browser session, even if
+    /// the terminal session was stored after the sign-out. Clock differences between replicas
+    /// matter only for a cookie without a row.
     pub async fn is_ended(&self, id: &str, actor: &Actor, expires: Timestamp) -> Result<bool> {
         let query = sqlx::query_scalar!(
             r#"select exists (select from ended_session where id = $1)

@@ -256,8 +256,8 @@ impl Ledger {
     /// Returns requests that ended after a time and may need a follow-up, oldest first. These are
     /// approvals for pipelines, and changes of Helm releases.
     pub async fn ended_since(&self, since: Timestamp) -> Result<Vec<Request>> {
-        // A request lives at most 31 days until its planned start, and some more days during a
-        // freeze.
+        // Search only requests of the last 40 days before `since`. A request waits at most 31 days
+        // for its planned start, and some more days during a freeze.
         let query = sqlx::query_scalar!(
             r#"/* request.ended */ select row_to_json(r)::text as "request!" from request r
                where action in ('external', 'helm-install', 'helm-upgrade')
@@ -280,7 +280,8 @@ impl Ledger {
         counted: Counted,
         now: Timestamp,
     ) -> Result<Activity> {
-        // PostgreSQL skips a query with limit 0 or a false condition. No cap exceeds 10,000.
+        // Unwanted counts get limit 0 or a false condition, so that PostgreSQL skips them. Counting
+        // can stop at 10,000, because no cap is higher.
         let most = |wanted: bool| if wanted { 10_000 } else { 0 };
         let query = sqlx::query!(
             r#"select

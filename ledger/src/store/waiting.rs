@@ -119,7 +119,7 @@ impl Ledger {
         if request.cancel.is_some() {
             return Ok(request.cancel);
         }
-        // A running request has no expiry, unless somebody has forged one.
+        // Clear the expiry. A running request has none, so any stored value is forged.
         let request = Request { expires_at: None, ..request };
         let request = request.wait(wait, now).map_err(|refusal| corrupt("postpone a run", refusal))?;
         write_state(&mut tx, &request).await?;

@@ -49,8 +49,8 @@ impl Ledger {
         query.fetch_all(&self.pool).await.map_err(sql("look for missing keys"))
     }
 
-    /// Lists requests whose run waits for a worker, and whose key this process lacks.
-    /// Each comes with its target, which nothing verifies.
+    /// Lists requests whose run waits for a worker, and whose key this process lacks. Each request
+    /// comes with its target. The target may be forged, because no signature is checked.
     pub async fn stranded_runs(&self) -> Result<HashMap<RequestId, String>> {
         let query = sqlx::query!(
             "select u.request, u.target from run u join encrypted_plan p on p.request = u.request and p.revision = u.revision

@@ -73,7 +73,8 @@ pub fn parts(newest: &Path, framing: Framing) -> io::Result<Vec<LogPart>> {
                 let start = name.split('.').next().and_then(|start| start.parse::<u32>().ok());
                 (is_newest, start, name.ends_with(".log"), UNIX_EPOCH, name.into())
             }
-            // Sort files with the same time by name, because rotated files have a date in it.
+            // Files with the same time are sorted by name, because rotated files have a date in
+            // their name.
             Framing::Lines => (is_newest, None, false, part.modified, part.path.clone()),
         }
     });
@@ -172,7 +173,7 @@ impl Beginning {
         Beginning { length: first.len() as u64, hash: hasher.finish() }
     }
 
-    /// Returns true if the file now has more bytes that can identify it.
+    /// Returns true if this beginning could be longer, now that the file has `size` bytes.
     pub fn is_short(&self, size: u64) -> bool {
         self.length < size.min(BEGINNING)
     }

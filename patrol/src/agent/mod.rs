@@ -67,8 +67,8 @@ fn start_network(
     })
 }
 
-/// Does all network calls and handles signals.
-/// Returns when the last report was sent, or at the first failure after the reader has finished.
+/// Does all network calls and handles signals. After the reader has finished, returns as soon as
+/// the last report is sent or sending fails.
 fn talk(
     petrel: Option<(Address, bool)>,
     api: Option<ApiServer>,

@@ -18,9 +18,11 @@ use std::{
 
 /// How many chunks can wait for the engine. If the queue is full, the sender waits.
 const CHUNKS: usize = 8;
-/// The longest journald entry in bytes. Longer ones are skipped, because any user can write them.
+/// Maximum length of a journald entry in bytes. The agent skips longer entries, because any user of
+/// the node can write huge ones.
 const LONGEST_ENTRY: usize = 1024 * 1024;
-/// Maximum number of systemd units at the same time. Each login and each cron job has its own unit.
+/// Maximum number of systemd units that the agent follows at the same time. The limit is needed
+/// because each login and each cron job has its own unit.
 const UNITS: usize = 500;
 
 pub struct Pipe {

@@ -32,7 +32,7 @@ pub struct Position {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cursor: String,
     pub memory: Memory,
-    /// Whether `memory` is omitted because it equals that of the previous position of this log.
+    /// Whether `memory` is omitted because it has not changed since this log's previous position.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_same_memory: bool,
     /// The log has ended, so its position is no longer needed.
@@ -43,7 +43,8 @@ pub struct Position {
 pub struct Positions {
     path: PathBuf,
     file: File,
-    /// Size of the file now, in bytes. `shortest` is its size after it was last replaced.
+    /// The current size of the file in bytes. `shortest` is its size right after the last
+    /// compaction.
     size: u64,
     shortest: u64,
     /// A hash of the stored memory of each log. Logs with an empty memory are left out.

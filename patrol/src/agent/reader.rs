@@ -98,7 +98,7 @@ impl Reader {
                 (unit, Log::new(name, position.source, position.memory, Timestamp::MIN))
             };
             let pipe = Pipe::journal(&options.node, cursor, units.map(log).collect());
-            pipes.push(pipe.map_err(|error| format!("start journalctl: {error}"))?);
+            pipes.push(pipe.map_err(|error| format!("cannot start journalctl: {error}"))?);
         }
         if options.input {
             let source = LogSource::from([("node".into(), options.node.clone())]);
@@ -207,7 +207,7 @@ impl Reader {
             }
         }
         let mut found = Vec::new();
-        // After an error, a log that was not found may still exist.
+        // After an error, the list is incomplete: a log that is missing from it may still exist.
         let mut is_complete = true;
         if let Some(folder) = &self.options.containers {
             match containers(folder) {
@@ -365,8 +365,8 @@ impl Reader {
         while !self.report.findings.is_empty() || !self.report.patterns.is_empty() {
             let later_findings =
                 self.report.findings.split_off(self.report.findings.len().min(MAX_FINDINGS_PER_REPORT));
-            // Send findings first.
-            // Petrel reports an error message as new only if it does not know its pattern.
+            // Send all findings before any patterns. Petrel would not report an error message as
+            // new if it had already received the message's pattern.
             let logs = if later_findings.is_empty() { MAX_LOGS_PER_REPORT } else { 0 };
             let later_patterns = self.report.patterns.split_off(self.report.patterns.len().min(logs));
             let stored = self.spool.put(&self.report);

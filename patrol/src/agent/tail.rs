@@ -125,7 +125,8 @@ impl Tail {
         let is_truncated = |metadata: &Metadata| {
             metadata.len() < self.offset || self.offset > 0 && !content.begins_with(&self.beginning)
         };
-        // This check does not apply to a copy, which can lack the last lines before the truncation.
+        // Do not check a copy for truncation. It can be shorter than `offset`, because the program
+        // may have written more lines after the copy was made.
         if self.copy.is_none() && metadata.as_ref().is_some_and(is_truncated) {
             return self.truncated().map(|()| true);
         }
@@ -266,7 +267,8 @@ impl Tail {
         if self.beginning.is_empty() { None } else { parts.iter().position(is_copy) }
     }
 
-    /// Continues in the copy that logrotate has made. Without a copy, starts the file again.
+    /// After a truncation, continues in the copy that logrotate has made. Without a copy, reads the
+    /// truncated file from its start.
     fn truncated(&mut self) -> io::Result<()> {
         let parts = parts(&self.path, self.framing)?;
         match self.copy_in(&parts) {

@@ -92,8 +92,8 @@ fn regex(pattern: &str) -> Result<Regex, String> {
 }
 
 fn build<T>(pattern: &str, build: impl Fn(syntax::Config) -> Result<T, String>) -> Result<T, String> {
-    // With Unicode, classes such as `\S` need ten times the memory.
-    // Only classes of letters need it.
+    // In Unicode mode, classes such as `\S` need ten times the memory. So use this mode only for
+    // non-ASCII patterns and for classes of letters.
     let has_letters =
         !pattern.is_ascii() || [r"\w", r"\W", r"\p", r"\P"].iter().any(|class| pattern.contains(class));
     let build = |unicode| build(syntax::Config::new().unicode(unicode).utf8(false).nest_limit(52));

@@ -51,7 +51,8 @@ impl Format {
         matches!(self, Format::Json | Format::Logfmt | Format::Syslog)
     }
 
-    /// Returns the text that patterns must match: the message of a JSON object, or the record.
+    /// Returns the text that patterns must match: the message of a JSON object, otherwise the whole
+    /// record.
     pub fn text(self, record: &[u8]) -> Cow<'_, [u8]> {
         if self != Format::Json {
             return record.into();
@@ -102,8 +103,8 @@ impl Format {
                 let at = ascii(record.get(1..14)?)?;
                 let time = DateTime::strptime("%Y%m%d %H:%M:%S", format!("{year:04}{at}")).ok()?;
                 let time = time.to_zoned(TimeZone::UTC).ok()?.timestamp();
-                // Klog times have no year.
-                // In January, a line of December would get a time in the future.
+                // Klog times have no year, so the current year is assumed. Discard a time in the
+                // future, which happens when a line from December is read in January.
                 (time <= now + jiff::SignedDuration::from_hours(24)).then_some(time)
             }
             Format::Dated => {

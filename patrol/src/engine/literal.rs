@@ -16,7 +16,8 @@ pub fn required(pattern: &str) -> Option<Vec<Vec<u8>>> {
     of(&regex_syntax::parse(pattern).ok()?)
 }
 
-/// Returns the longest part of a text that JSON does not escape. `None` if it is too short.
+/// Returns the longest part of `text` in which JSON would escape no character. Returns `None` if
+/// that part is too short.
 pub fn plain(text: &[u8]) -> Option<Vec<u8>> {
     let is_escaped = |byte: &u8| !(b' '..=b'~').contains(byte) || br#""\/<>&'"#.contains(byte);
     let longest = text.split(is_escaped).max_by_key(|part| part.len())?;

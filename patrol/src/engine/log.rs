@@ -41,7 +41,7 @@ pub struct Log {
     pub name: String,
     pub source: LogSource,
     pub memory: Memory,
-    /// The engine learns patterns of older records, but does not report them.
+    /// Records written before this time cause no findings. The engine only learns their patterns.
     pub since: Timestamp,
     /// When [`super::Engine::read`] was last called for this log.
     pub last_read: Timestamp,
@@ -85,7 +85,7 @@ pub(super) struct RecordContext<'a> {
 /// not recognise a truncated secret.
 fn mask(hide: fn(&str) -> String, text: &[u8], longest: usize) -> String {
     let mut end = text.len().min(2 * longest);
-    // Drop the last word, because it may already be cut.
+    // If the text is cut at `end`, drop the last word, because it may be incomplete.
     if end == 2 * longest {
         let is_between = |byte: &u8| b" \t\n\"',;".contains(byte);
         end = text[..end].iter().rposition(is_between).unwrap_or(end);

@@ -33,13 +33,13 @@ pub struct Memory {
     pub(crate) ahead: [Ahead; 2],
 }
 
-/// Lines after the stored position that the agent has already processed, because they belong to a
-/// record that began earlier.
+/// Marks lines after the stored position as already processed. The agent reads ahead like this to
+/// collect the rest of a record that began before that position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Ahead {
-    /// The number of following bytes in which the lines of this stream were already processed.
+    /// The stream's lines within this many bytes after the stored position are already processed.
     pub bytes: usize,
-    /// The record is too long. The other parts of its last line are skipped.
+    /// Whether to skip the remaining parts of a split line, because its record is too long.
     pub in_line: bool,
 }
 
@@ -78,7 +78,8 @@ impl Memory {
     /// Returns true if this evicted other counts. The least recently matched counts go first.
     pub(super) fn make_room(&mut self, key: &str, need: usize) -> bool {
         let length = self.counts.get(key).map_or(0, |count| count.times.len());
-        // The check reads all counts, so do it only when the length is a power of two.
+        // The check below reads all counts, which is slow. So run it only when the number of
+        // timestamps in this count is a power of two.
         if length >= need.max(1) || length.count_ones() > 1 {
             return false;
         }

@@ -39,12 +39,12 @@ pub struct ReadChunk<'a> {
     pub now: Timestamp,
 }
 
-/// What follows after the bytes of an [`ReadChunk`].
+/// What follows the bytes of a [`ReadChunk`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterInput {
     /// More bytes follow soon, so the last record may continue.
     More,
-    /// No bytes follow for now. The last record is complete, unless its line has no end yet.
+    /// No bytes follow for now. The last record counts as complete if it ends with a newline.
     Quiet,
     /// The log has ended.
     End,

@@ -11,7 +11,8 @@ pub struct Rules {
     pub(super) all: Vec<CompiledRule>,
     /// The expressions of `after`, without duplicates. They are called marks.
     pub(super) marks: Vec<Expression>,
-    /// Finds rules and marks by a text of their expression. Marks are numbered after the last rule.
+    /// Finds rules and marks by a literal text that their expression requires. Marks are numbered
+    /// after the last rule.
     texts: Finder,
     /// Finds rules without an expression by the fields that they compare.
     fields: Finder,

@@ -27,7 +27,7 @@ impl Compare {
     /// They are parts of the value, or the name of the field.
     pub fn needs(&self) -> Option<Vec<Vec<u8>>> {
         let value = match (self.operator, &self.value) {
-            // The level can be inferred, so the record need not contain its name.
+            // The level can be inferred, so a matching record need not contain the field at all.
             _ if self.field == "level" => return None,
             (Operator::Equal, Value::Text(text)) => literal::plain(text.as_bytes()).map(|text| vec![text]),
             (Operator::Matches, Value::Text(text)) => literal::required(text),

@@ -86,9 +86,10 @@ async fn main() -> anyhow::Result<()> {
     }
     // Write the file atomically, because other processes wait for it to appear.
     let fresh = ask.kubeconfig.with_extension("new");
-    std::fs::write(&fresh, practice.kubeconfig()).with_context(|| format!("write {}", fresh.display()))?;
+    std::fs::write(&fresh, practice.kubeconfig())
+        .with_context(|| format!("cannot write {}", fresh.display()))?;
     std::fs::rename(&fresh, &ask.kubeconfig)
-        .with_context(|| format!("write {}", ask.kubeconfig.display()))?;
+        .with_context(|| format!("cannot write {}", ask.kubeconfig.display()))?;
     println!("{}", practice.url());
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {

@@ -21,8 +21,8 @@ pub(crate) struct Schedule {
     days: u64,
     months: u64,
     weekdays: u64,
-    /// Whether a day needs to match only one of day of month and day of week, because the
-    /// expression restricts both.
+    /// Whether the expression restricts both the day of the month and the day of the week. A day
+    /// then needs to match only one of the two.
     either_day: bool,
 }
 

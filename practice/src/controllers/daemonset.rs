@@ -61,8 +61,9 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
     revision::truncate(control, &object, &live);
 }
 
-/// Returns the nodes that suit the DaemonSet's node selector and tolerations. Only taints with
-/// `effect` or `NoExecute` count. Pass `NoSchedule` to get the nodes for new pods.
+/// Returns the nodes that suit the DaemonSet's node selector and tolerations. Only taints whose
+/// effect is `NoExecute` or `effect` exclude a node. Pass `NoSchedule` to get the nodes for new
+/// pods.
 fn nodes(control: &Control<'_>, daemons: &Value, effect: &str) -> BTreeSet<String> {
     let spec = at(daemons, &["spec", "template", "spec"]);
     let selector = crate::selector::Labels::of(&json!({"matchLabels": at(spec, &["nodeSelector"])}));
@@ -136,9 +137,9 @@ fn roll(control: &mut Control<'_>, daemons: &Value, wanted: &BTreeSet<String>, h
     }
 }
 
-/// Creates up to `most` new pods next to old ones that are available, and deletes each old pod when
-/// its new one is available. Replaces unavailable pods immediately, so failed nodes do not stop the
-/// update.
+/// Performs a rolling update with surge. Starts up to `most` new pods next to available old pods,
+/// and deletes each old pod once its replacement is available. Replaces unavailable pods
+/// immediately, so failed nodes do not stop the update.
 fn roll_with_surge(
     control: &mut Control<'_>,
     daemons: &Value,

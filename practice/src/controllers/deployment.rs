@@ -72,8 +72,8 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
 }
 
 /// Writes the revision and the changed conditions, but keeps the old `observedGeneration` and
-/// counts. The real controller does the same, because its next write in the same pass fails with a
-/// conflict and is repeated later. Returns whether anything changed.
+/// counts. Returns whether anything changed. Real clusters show this state too: the controller's
+/// second write in a pass fails with a conflict, and is only repeated later.
 fn write_ahead(control: &mut Control<'_>, deployment: &Arc<Value>, draft: &Value) -> bool {
     if draft == &**deployment {
         return false;
@@ -133,8 +133,9 @@ pub(crate) fn revision_of(object: &Value) -> i64 {
 
 fn note_pause(draft: &mut Value) {
     let paused = draft["spec"]["paused"] == true;
-    let reason =
-        condition(draft, "Progressing").map(|is| text(is, &["reason"]).to_owned()).unwrap_or_default();
+    let reason = condition(draft, "Progressing")
+        .map(|condition| text(condition, &["reason"]).to_owned())
+        .unwrap_or_default();
     if reason == TIMED_OUT {
         // Keep `ProgressDeadlineExceeded` when the rollout is paused or resumed.
         return;
@@ -192,11 +193,10 @@ pub(crate) fn ensure_new(
     annotations.insert(REVISION.into(), json!(revision.to_string()));
     annotations.insert(DESIRED.into(), json!(wanted.to_string()));
     annotations.insert(MAX.into(), json!((wanted + surge).to_string()));
-    let made = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet",
+    let mut made = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet",
         "metadata": {"name": format!("{}-{hash}", object::name(deployment)), "labels": at(&template, &["metadata", "labels"]), "annotations": annotations,
             "ownerReferences": [object::owner_reference(deployment)]},
         "spec": {"replicas": replicas, "selector": selector, "template": template, "minReadySeconds": at(deployment, &["spec", "minReadySeconds"]).as_i64().unwrap_or(0)}});
-    let mut made = made;
     if made["spec"]["minReadySeconds"] == 0 {
         remove(&mut made, &["spec", "minReadySeconds"]);
     }
@@ -282,21 +282,21 @@ pub(crate) fn clean_up(control: &mut Control<'_>, deployment: &Value) {
     }
 }
 
-fn progress(draft: &mut Value, is: &str, reason: &str, message: &str) {
-    set_condition(draft, "Progressing", is, reason, message);
+fn progress(draft: &mut Value, status: &str, reason: &str, message: &str) {
+    set_condition(draft, "Progressing", status, reason, message);
 }
 
 /// Sets a condition and its `lastUpdateTime`, unless status and reason stay the same.
-fn set_condition(draft: &mut Value, kind: &str, is: &str, reason: &str, message: &str) {
-    if condition(draft, kind).is_some_and(|old| old["status"] == is && old["reason"] == reason) {
+fn set_condition(draft: &mut Value, kind: &str, status: &str, reason: &str, message: &str) {
+    if condition(draft, kind).is_some_and(|old| old["status"] == status && old["reason"] == reason) {
         return;
     }
-    let mut status = draft["status"].take();
-    if status.is_null() {
-        status = json!({});
+    let mut draft_status = draft["status"].take();
+    if draft_status.is_null() {
+        draft_status = json!({});
     }
-    super::pod::set_condition(&mut status, kind, is, reason, message);
-    draft["status"] = status;
+    super::pod::set_condition(&mut draft_status, kind, status, reason, message);
+    draft["status"] = draft_status;
     if let Some(new) = condition_mut(draft, kind) {
         new["lastUpdateTime"] = json!(object::now());
     }
@@ -385,8 +385,9 @@ fn judge_progress(
     };
     let name = sets.new.as_deref().map_or_else(|| object::name(deployment), object::name).to_owned();
     let what = if sets.new.is_some() { "ReplicaSet" } else { "Deployment" };
-    let reason =
-        condition(draft, "Progressing").map(|is| text(is, &["reason"]).to_owned()).unwrap_or_default();
+    let reason = condition(draft, "Progressing")
+        .map(|condition| text(condition, &["reason"]).to_owned())
+        .unwrap_or_default();
     let count = |status: &Value, field: &str| number(status, &[field]).unwrap_or(0);
     let now = &draft["status"];
     let rolled_out =
@@ -409,20 +410,20 @@ fn judge_progress(
     } else if moved {
         let message = format!("{what} \"{name}\" is progressing.");
         progress(draft, "True", "ReplicaSetUpdated", &message);
-        if let Some(is) = condition_mut(draft, "Progressing") {
-            (is["message"], is["lastUpdateTime"]) = (json!(message), json!(object::now()));
+        if let Some(condition) = condition_mut(draft, "Progressing") {
+            (condition["message"], condition["lastUpdateTime"]) = (json!(message), json!(object::now()));
         }
-    } else if let Some(is) = condition(draft, "Progressing")
+    } else if let Some(condition) = condition(draft, "Progressing")
         && reason != TIMED_OUT
     {
-        let still = deadline - object::age_seconds(is, &["lastUpdateTime"]).unwrap_or(0);
+        let still = deadline - object::age_seconds(condition, &["lastUpdateTime"]).unwrap_or(0);
         if still <= 0 {
             progress(draft, "False", TIMED_OUT, &format!("{what} \"{name}\" has timed out progressing."));
         }
     }
     if !done {
         let still = condition(draft, "Progressing")
-            .and_then(|is| object::age_seconds(is, &["lastUpdateTime"]))
+            .and_then(|condition| object::age_seconds(condition, &["lastUpdateTime"]))
             .map_or(deadline, |age| deadline - age)
             .max(0);
         if text(condition(draft, "Progressing").unwrap_or(&Value::Null), &["reason"]) != TIMED_OUT {
@@ -436,11 +437,11 @@ fn judge_progress(
 pub(crate) fn scale_set(control: &mut Control<'_>, deployment: &Value, of: &Arc<Value>, replicas: i64) {
     let wanted = number(deployment, &["spec", "replicas"]).unwrap_or(1);
     let (surge, _) = replicaset::fenceposts(deployment);
-    let is = number(of, &["spec", "replicas"]).unwrap_or(0);
+    let current = number(of, &["spec", "replicas"]).unwrap_or(0);
     let mut new = (**of).clone();
     set_annotation(&mut new, DESIRED, wanted);
     set_annotation(&mut new, MAX, wanted + surge);
-    if is != replicas {
+    if current != replicas {
         set(&mut new, &["spec", "replicas"], json!(replicas));
         set(&mut new, &["metadata", "generation"], json!(object::generation(of).unwrap_or(0) + 1));
     }
@@ -449,15 +450,15 @@ pub(crate) fn scale_set(control: &mut Control<'_>, deployment: &Value, of: &Arc<
     }
     let resource = control.resource("replicasets.apps");
     control.store.commit(&resource, Some(of.clone()), Some(new));
-    if is != replicas {
-        let way = if replicas > is { "up" } else { "down" };
+    if current != replicas {
+        let way = if replicas > current { "up" } else { "down" };
         event::record(
             control,
             deployment,
             SOURCE,
             false,
             "ScalingReplicaSet",
-            &format!("Scaled {way} replica set {} from {is} to {replicas}", object::name(of)),
+            &format!("Scaled {way} replica set {} from {current} to {replicas}", object::name(of)),
         );
     }
 }

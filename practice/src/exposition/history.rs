@@ -16,8 +16,8 @@ const STANDING: &[&str] = &[
 /// Prometheus looks back only five minutes.
 const STANDING_EVERY: i64 = 240;
 
-/// A container in the history.
-/// It has prepared line prefixes, because a history has millions of lines.
+/// A container in the history. The start of each of its lines is formatted in advance, because a
+/// history has millions of lines.
 struct Past {
     running: Running,
     count: Count,

@@ -51,8 +51,8 @@ pub(crate) fn apply(live: &Value, config: &Value, who: &Applier<'_>) -> Result<V
     let mine = managers.iter().position(is_me);
     if let Some(index) = mine {
         let before = std::mem::take(&mut managers[index].fields);
-        // Parents come before their fields.
-        // So a whole list entry is removed while its key still identifies it.
+        // Paths are sorted with parents first. So a list entry is removed as a whole, before the
+        // removal of its key field could make it impossible to find.
         let given_up = before.0.iter().filter(|path| !stated.covers(path));
         for path in given_up.filter(|path| !managers.iter().any(|manager| manager.fields.covers(path))) {
             take_away(&mut merged, path, &mut Vec::new(), who.custom);
@@ -104,7 +104,7 @@ fn merge<'a>(target: &mut Value, config: &'a Value, way: &mut Vec<&'a str>, cust
                     None => result.push(entry.clone()),
                 }
             }
-            // The applied entries get the applied order. Entries of others keep their places.
+            // Sort the applied entries as in the applied list. All other entries keep their places.
             let rank = |is: &Value| entries.iter().position(|entry| key_of(entry, keys) == key_of(is, keys));
             let mut applied: Vec<Value> = result.iter().filter(|is| rank(is).is_some()).cloned().collect();
             applied.sort_by_key(rank);

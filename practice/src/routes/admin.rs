@@ -22,7 +22,7 @@ pub(crate) fn answer(
     match (method.as_str(), path.get(1).map(String::as_str)) {
         ("POST", Some("faults")) => {
             let ask: FaultRequest = serde_json::from_slice(body)
-                .map_err(|error| Failure::bad_request(format!("read the faults: {error}")))?;
+                .map_err(|error| Failure::bad_request(format!("cannot read the faults: {error}")))?;
             cluster.faults.apply(&ask);
             if let Some(ms) = ask.refuse_for_ms {
                 let cluster = cluster.clone();
@@ -38,7 +38,7 @@ pub(crate) fn answer(
         }
         ("POST", Some("exec")) => {
             let scripted: Vec<Scripted> = serde_json::from_slice(body)
-                .map_err(|error| Failure::bad_request(format!("read the answers: {error}")))?;
+                .map_err(|error| Failure::bad_request(format!("cannot read the answers: {error}")))?;
             cluster.programs.set(move |exec| {
                 let line = exec.command.join(" ");
                 let found = scripted.iter().find(|one| line.contains(&one.contains));

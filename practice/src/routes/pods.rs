@@ -61,7 +61,8 @@ pub(crate) fn evict(
             "Eviction API: evicting",
         );
         let told = store.put_status(&target.resource, &pod, status);
-        // The client's `resourceVersion` refers to the pod before this change.
+        // The status update changed the pod's `resourceVersion`, so update the client's
+        // precondition.
         if options.version.is_some() {
             options.version = Some(object::version(&told).to_owned());
         }

@@ -39,8 +39,9 @@ const ALLOWED: &[c_long] = &[
     SYS_setresuid, SYS_setresgid, SYS_setreuid, SYS_setregid, SYS_setfsuid, SYS_setfsgid, SYS_gettimeofday, SYS_clock_gettime,
     SYS_clock_getres, SYS_times, SYS_getitimer, SYS_setitimer, SYS_timer_create, SYS_timer_settime, SYS_timer_gettime,
     SYS_timer_getoverrun, SYS_timer_delete, SYS_uname, SYS_sysinfo, SYS_getrandom,
-    // Pairs of sockets connect processes of the sandbox. `socket` and `connect` are missing on
-    // purpose: neither Landlock nor a read-only mount protects a Unix socket in a shared folder.
+    // These calls are for socket pairs between processes of the sandbox. `socket` and `connect` are
+    // missing on purpose: a script could use them to reach a Unix socket in a shared folder, which
+    // neither Landlock nor a read-only mount prevents.
     SYS_shutdown, SYS_sendto, SYS_recvfrom, SYS_sendmsg, SYS_recvmsg,
     SYS_sendmmsg, SYS_recvmmsg, SYS_getsockname, SYS_getpeername, SYS_getsockopt, SYS_setsockopt,
 ];
@@ -59,7 +60,7 @@ const OLDER: &[c_long] = &[SYS_renameat];
 
 /// Installs the seccomp filter for this process and its children. It cannot be removed.
 pub fn restrict(program: &Result<BpfProgram, seccompiler::BackendError>) -> Result<(), String> {
-    let program = program.as_ref().map_err(|error| format!("compile the filter: {error}"))?;
+    let program = program.as_ref().map_err(|error| format!("cannot compile the filter: {error}"))?;
     seccompiler::apply_filter(program).map_err(|error| error.to_string())
 }
 
@@ -79,8 +80,9 @@ pub fn compile() -> Result<BpfProgram, seccompiler::BackendError> {
         | CLONE_NEWCGROUP;
     rules
         .insert(SYS_clone, vec![SeccompRule::new(vec![when(0, SeccompCmpOp::MaskedEq(spaces as u64), 0)?])?]);
-    // Allow no pairs of datagram sockets, because they can send to any path. Rust's standard
-    // library needs `SOCK_SEQPACKET` to start a process. The mask removes flags from the type.
+    // Allow only stream and `SOCK_SEQPACKET` pairs. Datagram sockets could send to any path. Rust's
+    // standard library needs `SOCK_SEQPACKET` to start a process. The mask ignores the flags in the
+    // socket type.
     let pair = |kind: c_int| {
         let is_unix = when(0, SeccompCmpOp::Eq, AF_UNIX as u64)?;
         SeccompRule::new(vec![is_unix, when(1, SeccompCmpOp::MaskedEq(0xf), kind as u64)?])

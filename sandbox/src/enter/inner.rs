@@ -81,8 +81,8 @@ fn prepare(
         files::restrict(job, own_root).map(|remark| remark_of_landlock = remark)
     });
     setup.remarks.extend(remark_of_landlock);
-    // The script runs as the same user.
-    // It must not access our memory or socket and forge its result.
+    // The script runs as the same user as this process. With access to our memory or socket, it
+    // could forge its result, so block that access.
     let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
     setup.apply(&job.disabled, Layer::Limits, || {
         limit(&job.limits).map_err(|error| format!("setrlimit: {error}"))
@@ -129,8 +129,8 @@ fn start(job: &Job) -> ScriptEnd {
     let Some((program, arguments)) = job.command.split_first() else {
         return ScriptEnd::NotStarted("the command is empty".into());
     };
-    // `env_clear` with a search in PATH makes std use `fork`.
-    // `posix_spawn` would need more memory than the limit allows.
+    // `env_clear` together with a search in PATH makes std use `fork` instead of `posix_spawn`.
+    // This is intended: `posix_spawn` would need more memory than the limit allows.
     let child = Command::new(program)
         .args(arguments)
         .env_clear()

@@ -26,8 +26,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The user and group id of scripts. It owns no files on common machines.
-/// `nobody` (65534) is unsuitable, because other services use it, such as our private Postgres.
+/// The user and group id of scripts. On common machines, no file belongs to this id. `nobody`
+/// (65534) is unsuitable, because other services use it, such as our private Postgres.
 const UNPRIVILEGED_ID: u32 = 65533;
 
 pub fn run() -> io::Result<()> {
@@ -66,7 +66,8 @@ fn close_inherited() -> io::Result<()> {
         .filter(|fd| *fd > 2)
         .collect();
     for fd in open {
-        // Closing fails for the descriptor that listed the folder, because it is already closed.
+        // Ignore errors: the list includes the descriptor that read the folder, which is closed by
+        // now.
         let _ = nix::unistd::close(fd);
     }
     Ok(())
@@ -79,7 +80,7 @@ fn enter(disabled: &BTreeSet<Layer>) -> SetupReport {
     // When memory runs out, the kernel should kill the script first. A failure here is harmless.
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
     setup.apply(disabled, Layer::UnprivilegedUser, || {
-        drop_root().map_err(explain("become an unprivileged user"))
+        drop_root().map_err(explain("cannot become an unprivileged user"))
     });
     setup.apply(disabled, Layer::UserNamespace, user_namespace);
     let rest = [

@@ -57,10 +57,10 @@ pub fn build(job: &Job, with_proc: bool, remarks: &mut Vec<String>) -> Result<()
 
     // Mounts in the sandbox and on the host must not affect each other.
     mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::PRIVATE)
-        .map_err(kernel("make mounts private"))?;
+        .map_err(kernel("cannot make mounts private"))?;
     let options = CString::new("size=1m,mode=755").unwrap_or_default();
     mount("sandbox", NEW_ROOT, "tmpfs", MountFlags::NOSUID | MountFlags::NODEV, options.as_c_str())
-        .map_err(kernel("mount the new root"))?;
+        .map_err(kernel("cannot mount the new root"))?;
     let below = |path: &str| format!("{NEW_ROOT}{path}");
     make_folder(below(OLD_ROOT))?;
     pivot_root(NEW_ROOT, below(OLD_ROOT)).map_err(kernel("pivot_root"))?;
@@ -84,7 +84,7 @@ pub fn build(job: &Job, with_proc: bool, remarks: &mut Vec<String>) -> Result<()
     let options =
         CString::new(format!("size={},nr_inodes=10k,mode=1777", job.limits.scratch)).unwrap_or_default();
     let quiet = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
-    mount("scratch", "/tmp", "tmpfs", quiet, options.as_c_str()).map_err(kernel("mount /tmp"))?;
+    mount("scratch", "/tmp", "tmpfs", quiet, options.as_c_str()).map_err(kernel("cannot mount /tmp"))?;
     for (path, real, _) in &given {
         bind(real, path)?;
     }
@@ -95,13 +95,14 @@ pub fn build(job: &Job, with_proc: bool, remarks: &mut Vec<String>) -> Result<()
     make_folder("/proc")?;
     if with_proc && let Err(error) = mount("proc", "/proc", "proc", quiet | MountFlags::RDONLY, None) {
         // Container runtimes mask parts of `/proc`. The kernel then refuses to mount a new `/proc`.
-        // The host's `/proc` shows all processes, so the script runs without any.
+        // The script gets no `/proc` in this case, because the host's would show all processes.
         remarks.push(format!("no /proc: the kernel refused to mount it ({error})"));
     }
-    unmount(OLD_ROOT, UnmountFlags::DETACH).map_err(kernel("unmount the old root"))?;
-    fs::remove_dir(OLD_ROOT).map_err(|error| RootError::Kernel(format!("remove {OLD_ROOT}: {error}")))?;
+    unmount(OLD_ROOT, UnmountFlags::DETACH).map_err(kernel("cannot unmount the old root"))?;
+    fs::remove_dir(OLD_ROOT)
+        .map_err(|error| RootError::Kernel(format!("cannot remove {OLD_ROOT}: {error}")))?;
     let flags = MountFlags::BIND | MountFlags::RDONLY | MountFlags::NOSUID | MountFlags::NODEV;
-    mount_remount("/", flags, "").map_err(kernel("make the root read-only"))
+    mount_remount("/", flags, "").map_err(kernel("cannot make the root read-only"))
 }
 
 /// Resolves the path of a shared file or folder.
@@ -148,7 +149,7 @@ fn bind(from: &Path, to: &Path) -> Result<(), RootError> {
             fs::File::create(to).map_err(named)?;
         }
     }
-    mount_bind_recursive(&old, to).map_err(kernel(format!("mount {}", to.display())))
+    mount_bind_recursive(&old, to).map_err(kernel(format!("cannot mount {}", to.display())))
 }
 
 /// Makes every mount of the new root read-only, except those at and below `writable`.
@@ -156,7 +157,7 @@ fn bind(from: &Path, to: &Path) -> Result<(), RootError> {
 /// Existing flags are kept, because the kernel refuses to remove them.
 fn make_read_only(writable: &[&Path]) -> Result<(), RootError> {
     let mounts = fs::read_to_string(format!("{OLD_ROOT}/proc/self/mountinfo"))
-        .map_err(|error| RootError::Kernel(format!("list mounts: {error}")))?;
+        .map_err(|error| RootError::Kernel(format!("cannot list mounts: {error}")))?;
     for (at, flags) in mounts.lines().filter_map(parse_mount) {
         let (path, is_device) = (Path::new(&at), DEVICES.contains(&at.as_str()));
         if at == "/" || at == "/tmp" || path.starts_with(OLD_ROOT) {
@@ -169,7 +170,7 @@ fn make_read_only(writable: &[&Path]) -> Result<(), RootError> {
         if !writable.iter().any(|given| path.starts_with(given)) {
             flags |= MountFlags::RDONLY;
         }
-        mount_remount(path, flags, "").map_err(kernel(format!("make {at} read-only")))?;
+        mount_remount(path, flags, "").map_err(kernel(format!("cannot make {at} read-only")))?;
     }
     Ok(())
 }
@@ -208,7 +209,8 @@ fn make_parent(path: &Path) -> Result<(), RootError> {
 
 fn make_folder(path: impl AsRef<Path>) -> Result<(), RootError> {
     let path = path.as_ref();
-    fs::create_dir_all(path).map_err(|error| RootError::Kernel(format!("make {}: {error}", path.display())))
+    fs::create_dir_all(path)
+        .map_err(|error| RootError::Kernel(format!("cannot make {}: {error}", path.display())))
 }
 
 #[cfg(test)]

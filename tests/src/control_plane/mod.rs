@@ -194,7 +194,8 @@ fn flags(flags: &[(&str, &str)]) -> Vec<String> {
     flags.iter().map(|(name, value)| format!("--{name}={value}")).collect()
 }
 
-/// Returns the audit policy: log changes with content, reads without, and no internal calls.
+/// Returns the audit policy. It logs changes with their bodies and reads without bodies. It skips
+/// the control plane's own calls.
 fn audit_policy() -> Value {
     json!({
         "apiVersion": "audit.k8s.io/v1", "kind": "Policy",

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-/// An error: HTTP status, Discord's code and message, or the whole body of a status 400.
+/// An error: either an HTTP status with Discord's code and message, or the whole body of a response
+/// with status 400.
 pub(super) enum No {
     Code(u16, u32, &'static str),
     Body(Value),

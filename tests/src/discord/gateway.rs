@@ -294,8 +294,8 @@ impl Discord {
     }
 }
 
-/// Removes the content of a message for clients without the intent `MESSAGE_CONTENT`. They only see
-/// the content of messages that the bot sent or that mention it.
+/// Removes the content of a message for clients without the intent `MESSAGE_CONTENT`. Keeps the
+/// content if the bot sent the message or is mentioned in it.
 fn without_content(data: &Value) -> Value {
     let mut data = data.clone();
     let mentioned = data["mentions"].as_array().into_iter().flatten().any(|user| user["id"] == APP);

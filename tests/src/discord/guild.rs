@@ -124,7 +124,8 @@ impl Discord {
         self.lock().token_broken = true;
     }
 
-    /// Makes the address for resumes close all connections immediately, or work again.
+    /// While `broken` is true, the address for resuming sessions closes each connection
+    /// immediately.
     pub fn break_resumes(&self, broken: bool) {
         self.lock().resumes_broken = broken;
     }

@@ -316,9 +316,9 @@ impl Discord {
         true
     }
 
-    /// Tests an endpoint in the same way as Discord when somebody enters its address: with a valid
-    /// and with an invalid signature. Returns both statuses, and whether the answer to the valid
-    /// call was a pong.
+    /// Verifies an endpoint as Discord does when somebody configures it: sends one ping with a
+    /// valid signature and one with an invalid signature. Returns both statuses, and whether the
+    /// valid ping got a pong.
     pub async fn verify_url(&self, url: &str) -> (u16, u16, bool) {
         let body = json!({"id": "1", "application_id": APP, "type": 1, "version": 1, "token": "x",
             "user": {"id": "1", "username": "discord", "discriminator": "0", "avatar": null},

@@ -61,7 +61,7 @@ impl ViaDiscord {
     }
 }
 
-/// Words in the titles of those result messages that also give a reason.
+/// A result message gives a reason if its title contains one of these words.
 const WITH_REASON: [&str; 6] =
     ["failed", "undone", "refused", "nothing was done", "denied by", "cancelled by"];
 

@@ -25,8 +25,8 @@ pub trait Interface: Send + Sync {
     fn say<'a>(&'a self, who: &'a str, line: &'a str) -> BoxFuture<'a, Answer>;
 
     /// Clicks `approve`, `deny`, `cancel` or `details` on the card of a request, and enters a
-    /// reason if one is required. Returns the private answer, or the new text of the card if there
-    /// is none.
+    /// reason if one is required. Returns Petrel's private answer. Without such an answer, returns
+    /// the new text of the card.
     fn click<'a>(&'a self, who: &'a str, request: &'a str, button: &'a str) -> BoxFuture<'a, String>;
 }
 
@@ -47,7 +47,7 @@ pub fn fill(label: &str) -> String {
     }
 }
 
-/// Returns the label of a button, which people in chats see instead of its name.
+/// Returns the label that chats show on the button with this name.
 fn label(button: &str) -> &str {
     if button == "cancel" { "Withdraw" } else { button }
 }

@@ -112,7 +112,7 @@ impl Slack {
         self.lock().direct(user)
     }
 
-    /// Adds a direct conversation between two people, in which Petrel is not. Returns its id.
+    /// Adds a direct conversation between two people, without Petrel. Returns its id.
     pub fn add_conversation(&self, people: [&str; 2]) -> String {
         let mut state = self.lock();
         let channel = Channel {

@@ -216,7 +216,8 @@ async fn one_person_requests_another_approves_and_both_see_the_result() {
     let replicas = env.cluster.get("apps/v1", "Deployment", "checkout").await["spec"]["replicas"].clone();
     assert_eq!(replicas, 3);
 
-    // A phone shows the beginning of a long answer, and the menu's entry of the current page.
+    // A phone shows the beginning of a long answer. Its menu scrolls to the entry of the current
+    // page.
     bob.type_line(&format!("describe deploy/checkout -n {}", env.cluster.namespace)).await;
     let begins = "const title = [...document.querySelectorAll('#messages h2')].pop(); \
         return title.textContent.startsWith('Deployment checkout') && title.getBoundingClientRect().top > 0";

@@ -28,7 +28,7 @@ fn cores(at: i64) -> f64 {
 }
 
 /// Returns CPU usage and number of pods, with the metric names of common exporters. `at` is the
-/// time of the samples. Without it, they are the current values.
+/// timestamp of the samples, or `None` for current values.
 fn exposed(namespace: &str, used: f64, at: Option<i64>) -> String {
     let at = at.map(|at| format!(" {at}")).unwrap_or_default();
     let mut text = format!(

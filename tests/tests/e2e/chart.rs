@@ -169,8 +169,8 @@ async fn the_notes_of_the_chart_lead_to_a_healed_release() {
     let cluster = Cluster::practice("main", folder.path(), 3).await.expect("a cluster");
     let kubeconfig = with_tls(&cluster.kubeconfig, folder.path()).await.expect("TLS");
 
-    // Configure the cluster and the metrics port, because Petrel finds its own cluster only in a
-    // pod, and tests listen only on loopback.
+    // Give Petrel a kubeconfig, because it finds its own cluster only when it runs in a pod. Set
+    // the metrics address, because tests may listen only on loopback.
     let values = format!(
         "{{clusters: [{{name: main, watch: true, kubeconfig: '{}'}}], config: {{metrics: {{listen: '127.0.0.1:0'}}}}}}",
         cluster.kubeconfig.display()

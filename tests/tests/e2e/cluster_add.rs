@@ -51,7 +51,8 @@ async fn a_cluster_is_added_to_a_running_petrel_with_an_account_of_its_own() {
     })
     .await;
 
-    // Without the chart's ConfigMap, no Petrel would read the credentials.
+    // The command refuses if the chart's ConfigMap is missing, because then no Petrel is installed
+    // that would read the credentials.
     let mut petrel = Command::new(program("petrel"));
     petrel.args(["cluster", "add", "staging", "--context", "other", "--helm", "other"]);
     let refused = petrel.env("KUBECONFIG", &other.kubeconfig).output().await.expect("petrel");

@@ -1,6 +1,6 @@
 //! Kills Petrel with SIGKILL at every commit of every action, and at random times under load. The
 //! cluster's audit log must show that each approved change happened exactly once, and that nothing
-//! else changed. No run may remain queued or held (G5, G6).
+//! else changed. No run may remain queued or held (G5 and G6 in `docs/GUARANTEES.md`).
 
 use std::collections::BTreeMap;
 use tests::api::{Api, FINAL};
@@ -49,9 +49,9 @@ async fn carry_through(ask: &Api, vote: &[Api], key: &str, line: &str) -> serde_
     .await
 }
 
-/// Runs a command several times: Petrel is killed once before and once after each commit that
-/// the command needs. `changes` contains the steps that change the cluster, each exactly once.
-/// Returns the number of kills.
+/// Runs a command several times: Petrel is killed once before and once after each commit that the
+/// command needs. Each step in `changes` must change the cluster exactly once. Returns the number
+/// of kills.
 async fn die_everywhere(env: &mut Environment, changes: &[&str], line: impl Fn(usize) -> String) -> usize {
     let (ann, bob, cat) = (env.api("ann"), env.api("bob"), env.api("cat"));
     let before = env.proxy.seen();

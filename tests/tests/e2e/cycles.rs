@@ -206,7 +206,7 @@ fn needs(modules: &BTreeMap<ModulePath, Module>) -> BTreeMap<&ModulePath, BTreeS
 
 /// Returns the shortest cycle in each group of files that import each other.
 fn cycles(needs: &BTreeMap<&ModulePath, BTreeSet<ModulePath>>) -> Vec<Vec<ModulePath>> {
-    // A file that depends on no remaining file is in no cycle.
+    // Repeatedly remove the files that depend on no remaining file. They cannot be in a cycle.
     let mut rest: BTreeSet<&ModulePath> = needs.keys().copied().collect();
     loop {
         let fewer: BTreeSet<_> =

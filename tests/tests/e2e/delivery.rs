@@ -154,7 +154,8 @@ async fn only_the_person_who_asked_sees_a_private_answer_in_discord() {
     std::fs::write(env.folder().join("policy.toml"), policy).expect("the policy");
     env.start().await.expect("a replica");
     let (discord, ann, ops) = (env.discord(), discord::account("ann"), discord::channel_id("ops"));
-    // Petrel answers the first command, refuses the second, and hides the third answer from guests.
+    // All three answers are private: the first is about Ann, the second is an error, and the third
+    // contains data that guests may not read.
     let lines = [("whoami", 4), ("get nonsense", 5), (&format!("get deploy{}", env.at()), 5)];
     for (count, (text, response)) in lines.into_iter().enumerate() {
         let outcome = discord.command(&ann, &ops, "petrel", line(text)).await;

@@ -92,9 +92,9 @@ async fn the_example_rule_rotates_logs_and_runs_the_cleaner_after_approval() {
     cleaned(&env).await;
 }
 
-/// The test changes one command of the example rule, because tests cannot mount a full disk.
-/// `printf` prints what `df -h /data` would print for one.
-/// The real `df` also runs, for the sandbox's own /tmp.
+/// Tests cannot mount a full disk. So this test replaces `df -h /data` in the example rule by a
+/// `printf` that prints the output for a full disk. The real `df` also runs, for the sandbox's own
+/// /tmp.
 #[tokio::test]
 async fn the_example_rule_needs_no_approval_if_the_disk_is_really_full() {
     let short = ISSUE.split_once("on event \"disk_full\"").expect("the short rule").1;

@@ -186,8 +186,8 @@ async fn after_a_crash_the_next_replica_ends_a_drill_and_reports_it_once() {
         .await
     };
     is_ready(&env, "Unknown").await;
-    // Kill the replica while the fault is active.
-    // Kill the next replicas just before and after they store the report.
+    // Kill the replica while the fault is active. Kill the next replica just before it stores the
+    // report, and a third one just after.
     env.replicas[0].process.kill().await;
     for side in [Side::Before, Side::After] {
         env.replicas.clear();

@@ -331,8 +331,8 @@ async fn a_kill_between_incident_and_request_leads_to_exactly_one_request() {
             deaths += 1;
             env.replace_the_dead().await.expect("a new replica");
         }
-        // Alertmanager repeats a message until Petrel acknowledges it.
-        // The second message is a duplicate.
+        // Repeat the message until Petrel acknowledges it, as Alertmanager does. Then send it once
+        // more, as a duplicate.
         for _ in 0..2 {
             wait::until("an acknowledgement", || async {
                 hook(&env).tell(&told).await.ok().filter(|(status, _)| status.is_success())

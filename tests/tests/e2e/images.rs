@@ -222,7 +222,7 @@ async fn the_images_start_without_root_and_on_a_read_only_disk() {
         let volume = format!("--volume={}:/etc/petrel:ro", home.path().display());
         let variable = format!("--env=PETREL_SERVER__LISTEN={listen}");
         docker.run(&[&RESTRICTED[..], &[&volume, image, "check"]].concat());
-        // Docker removes a stopped container late, so each container has its own name.
+        // Use a new name for each container, because Docker takes a while to remove a stopped one.
         let container = format!("serving-{image}");
         let arguments =
             [&RESTRICTED[..], &["--detach", "--name", &container, &volume, &variable, image]].concat();

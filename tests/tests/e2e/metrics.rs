@@ -83,7 +83,7 @@ async fn a_forecast_in_chat_has_its_numbers_its_reasons_and_its_picture() {
 
     let short = ann.say(&line("--metric memory")).await.expect("an answer");
     assert!(
-        short.text.contains("No forecast: memory") && short.text.contains("is too short"),
+        short.text.contains("No forecast: memory") && short.text.contains("of history, but only"),
         "{}",
         short.text
     );
@@ -108,8 +108,8 @@ async fn a_forecast_in_chat_has_its_numbers_its_reasons_and_its_picture() {
     .await;
 }
 
-/// Writes the certificates for `[[external_metrics]]` into a folder. Returns the identity of the
-/// cluster's API server, and the authority that it trusts.
+/// Writes the certificates for `[[external_metrics]]` into a folder. Returns what a cluster's API
+/// server needs to call Petrel: its client certificate, and the certificate authority to trust.
 fn certificates(folder: &Path) -> (reqwest::Identity, reqwest::Certificate) {
     let mut parameters = CertificateParams::default();
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -197,8 +197,8 @@ async fn discords_session_is_resumed_if_possible_and_replaced_if_not() {
         })
         .await;
     };
-    // After three short connections in a row that fail, Petrel would start a new session. A request
-    // to reconnect does not count as a failure, so the test sends it between the failures.
+    // Petrel starts a new session after three short connections in a row have failed. To prevent
+    // that, put a request to reconnect between the failures. Such a request is not a failure.
     discord.drop_connections();
     heard(1).await;
     discord.ask_to_reconnect();
@@ -367,8 +367,8 @@ async fn a_click_with_an_expired_trigger_has_no_effect_and_is_explained() {
 
 #[tokio::test]
 async fn a_vote_in_one_chat_updates_the_card_in_the_other_within_two_seconds() {
-    // Two seconds are necessary because Slack accepts only one message per second in a room, and
-    // Petrel may post the result first.
+    // The limit is two seconds because Slack accepts only one message per second in a room, and
+    // Petrel may post the result before it edits the card.
     const LIMIT: Duration = Duration::from_secs(2);
     let mut platforms = Platforms::both(Inward::Connection);
     platforms.room = "notices = [\"approvals\"]".into();

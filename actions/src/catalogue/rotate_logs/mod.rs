@@ -47,8 +47,8 @@ const DEFINITION: Definition = Definition {
         Parameter::option("container", Kind::Text, "Which container; needed if there are several"),
     ],
     example: "rotate-logs deploy/checkout /var/log/app/*.log --keep 7 -n shop -c prod-eu --why \"disk is full\"",
-    // Plans have a high risk, because files are lost. The definition says medium.
-    // With medium risk, rules need no `verify`. The commands themselves report whether they worked.
+    // Plans have a high risk, because files are lost. The definition still says medium, so that
+    // rules need no `verify`. The commands themselves report whether they worked.
     risk: Risk::Medium,
     rights: &[
         (&[Get], &[DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, NODES]),
@@ -274,7 +274,7 @@ async fn choose(cluster: &Cluster, place: &LogLocation, glob: &Glob, keep: usize
         let done = place.run(cluster, &command).await?;
         done.output().map_err(|error| match error {
             ClusterError::Command { message } => ClusterError::Command {
-                message: format!("list {} in {}: {message}", glob.folder, place.words()),
+                message: format!("cannot list {} in {}: {message}", glob.folder, place.words()),
             },
             other => other,
         })

@@ -30,7 +30,8 @@ pub fn incident(
     let since = incident.times.began;
     let fix = request.map(|view| (view.request.id, view.request.state));
     let is_idle = incident.end.is_none() && handling.course.is_none();
-    // After a step of a rule, the reason can describe the target of this step.
+    // If a rule has already made a request, the reason why no further fix follows can describe the
+    // target of that request.
     let reason = rests(handling).filter(|_| is_idle && (request.is_some() || handling.request.is_some()));
     // The reason comes first, because rooms fold the fix and all fields after it.
     let mut fields = Vec::from_iter(reason.map(|(_, why)| (FIX[1].to_string(), upper(why))));
@@ -335,7 +336,7 @@ fn buttons(incident: &Incident) -> Vec<Button> {
     if incident.end.is_some() {
         return vec![details];
     }
-    // An inherited takeover has both buttons.
+    // Show both buttons if the takeover was inherited from an earlier incident.
     let take = incident.attended_by().is_none().then(|| Button::new("take", "Take over", "plain"));
     let back = incident.taken.is_some().then(|| Button::new("give-back", "Hand back", "plain"));
     take.into_iter()

@@ -5,7 +5,8 @@ use crate::cards::card::Tone;
 use actions::shorten::cut;
 use jiff::Timestamp;
 use ledger::{
-    Actor, Asks, Decision, Quorum, Request, RequestState, RequestView, RunQuestion, Tally, Verdict, tally,
+    Actor, Asks, Decision, NOT_UNDONE_YET, Quorum, Request, RequestState, RequestView, RunQuestion, Tally,
+    Verdict, tally,
 };
 
 /// Maximum length of each reason on the card of a failed verification, in characters.
@@ -116,7 +117,7 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
         RequestState::Running | RequestState::Verifying => match (&request.cancel, view.asks()) {
             (_, Some(asked)) => question_text(asked),
             // Show a failing undo also after somebody has ended the change early.
-            _ if progress().is_some_and(|line| line.starts_with("Not undone yet")) => {
+            _ if progress().is_some_and(|line| line.starts_with(NOT_UNDONE_YET)) => {
                 progress().unwrap_or_default()
             }
             (Some(by), None) => format!("{}. It stops at the next safe point.", cancelled_by(request, by)),
@@ -148,8 +149,9 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }
 
-/// Says who has cancelled a request that still runs, and why. Only the note names the person.
-/// The note does not count if the cancellation has no valid signature (G10).
+/// Says who has cancelled a request that still runs, and why. Prefers the request's note, because
+/// `by` is an identity and not the person's name. Ignores the note if the cancellation has no valid
+/// signature (G10).
 pub fn cancelled_by(request: &Request, by: &Actor) -> String {
     match note(request).filter(|note| by.kind() != "database" && note.starts_with("cancelled by ")) {
         Some(note) => upper(note.trim_end_matches('.')),
@@ -157,8 +159,8 @@ pub fn cancelled_by(request: &Request, by: &Actor) -> String {
     }
 }
 
-/// Whether Petrel gave up the undo of a temporary change or a drill. Such a request has the state
-/// `Unknown`, because that state calls people.
+/// Whether Petrel gave up the undo of a temporary change or a drill. Such a request gets the state
+/// `Unknown`, so that Petrel alerts people.
 pub fn is_not_undone(request: &Request) -> bool {
     request.state == RequestState::Unknown
         && request.note.as_deref().is_some_and(|note| note.contains(". Not undone: "))

@@ -16,7 +16,8 @@ pub fn title(request: &Request) -> String {
 
 /// Returns the change of versions if the plan replaces one image, or `None` for other plans.
 pub(super) fn image_change(plan: &MaskedPlan) -> Option<String> {
-    // A drill is no update. A runbook can change the image of another object than its target.
+    // Do not present a drill as an update. Also skip runbooks that change several objects, because
+    // the image may not belong to the target.
     if plan.fault().is_some() || plan.flow.each || plan.changed().len() > 1 {
         return None;
     }
@@ -26,7 +27,8 @@ pub(super) fn image_change(plan: &MaskedPlan) -> Option<String> {
     };
     let (&[before], &[after]) = (images('-').as_slice(), images('+').as_slice()) else { return None };
     let [before, after] = [before, after].map(|image| image.trim_matches(['"', ' ']));
-    // A new first field of a container, such as `command`, moves the line of an unchanged image.
+    // The diff can remove and add the same image. This happens if the container gets a new first
+    // field, such as `command`, which moves the image's line.
     if before == after {
         return None;
     }

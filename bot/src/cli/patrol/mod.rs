@@ -112,8 +112,8 @@ impl AgentArgs {
     }
 }
 
-/// Restarts the program without huge pages. The allocator would request them at the start and use
-/// only a small part, which costs a third of the agent's memory.
+/// Restarts the program with huge pages turned off. The allocator would request huge pages at the
+/// start and leave them mostly unused. They would make up a third of the agent's memory.
 fn without_huge_pages() {
     let has_them = transparent_huge_pages_are_disabled() == Ok(false);
     if has_them

@@ -87,7 +87,8 @@ pub fn line(command: &str, values: &BTreeMap<String, String>) -> Option<String> 
         let Some(long) = arg.get_long() else {
             let takes_several = arg.get_num_args().is_some_and(|count| count.max_values() > 1);
             let parts = if takes_several { value.split_whitespace().collect() } else { vec![value] };
-            // A value must become neither an option nor a part of the name, as in `drift accept`.
+            // The parser must not read a value as an option, or as the second word of a command
+            // such as `drift accept`.
             let is_misread = parts.iter().any(|part| {
                 part.starts_with('-') && part.parse::<i64>().is_err() || joined(command, part).is_some()
             });

@@ -60,7 +60,8 @@ pub enum ParsedCommand {
 }
 
 impl ParsedCommand {
-    /// Returns the command with all default values. Parsing it gives the same result.
+    /// Returns the command with all default values written out. Parsing this text gives the same
+    /// command.
     pub fn canonical(&self) -> &str {
         match self {
             ParsedCommand::Ask(line) => &line.canonical,

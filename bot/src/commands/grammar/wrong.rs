@@ -248,8 +248,8 @@ fn value_name(argument: &str) -> &str {
     argument.split_once('<').map_or(argument, |(_, name)| name.trim_end_matches(['>', '.', ']']))
 }
 
-/// Returns the shortest command that begins with `typed`, such as `restart` for `rest`. A whole
-/// word such as `helm` does not count, because it begins unrelated commands.
+/// Returns the shortest command that begins with `typed`, such as `restart` for `rest`. Skips
+/// commands in which a dash follows `typed`: `helm` begins several unrelated commands.
 fn completed<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let fits = |name: &&str| name.strip_prefix(typed).is_some_and(|rest| !rest.starts_with('-'));
     names.filter(|name| typed.len() >= 3 && fits(name)).min_by_key(|name| (name.len(), *name))

@@ -42,9 +42,9 @@ use tokio_stream::wrappers::ReceiverStream;
 
 /// Maximum number of open streams per person, over all tabs and devices.
 const MAX_STREAMS: usize = 12;
-/// How far before the last event a stream resumes after lost notifications. Clocks of replicas
-/// differ, and a transaction can commit later than its timestamp. Sending a change twice is
-/// harmless.
+/// After lost notifications, a stream resumes this long before its last event. The margin is needed
+/// because clocks of replicas differ, and a transaction can commit later than its timestamp.
+/// Sending a change twice is harmless.
 const LOOK_BACK: SignedDuration = SignedDuration::from_secs(60);
 /// Maximum number of changes to send after lost notifications.
 const CATCH_UP: u32 = 200;

@@ -232,7 +232,8 @@ pub(super) async fn live(
 }
 
 /// Returns the open incident of a request's target, if the viewer may read it. Omits an incident
-/// that began after the request ended, and one whose rule made the request: the page names that.
+/// that began after the request ended. Returns `None` if a healing rule made the request, because
+/// the page already names that rule's incident.
 async fn open_incident(
     app: &App,
     viewer: &Viewer,

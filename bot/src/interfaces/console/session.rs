@@ -221,7 +221,8 @@ impl FromRequestParts<App> for Holder {
         let mut expires = Timestamp::from_second(session.expires).unwrap_or(now);
         // Cookies from earlier versions of Petrel have no row, and stay valid.
         if let Some(stored) = app.ledger.session(&session.nonce, now).await? {
-            // Terminals inherit the exact time, which identifies this session.
+            // Use the exact stored expiry time. Terminals that this session signs in copy the time,
+            // which links them to this session.
             expires = stored.expires;
         } else if app.ledger.is_ended(&session.nonce, &actor, expires).await? {
             return Err(sign_in_first(parts));

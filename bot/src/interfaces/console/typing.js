@@ -109,7 +109,8 @@
         const whisper = parse(said.whisper);
         localise(whisper);
         messages.append(whisper);
-        // After a typed command, leave the focus. The next command must not become a reason.
+        // After a typed command, keep the focus in the command line. Otherwise the reader could
+        // type the next command into the field for a reason.
         if (form !== composer && document.activeElement !== input) find("input[name=why]", whisper)?.focus();
       }
       return true;
@@ -174,6 +175,7 @@
       put(past === lines.length ? draft : lines[past]);
     }
   });
-  // On a touch screen, the keyboard would cover the messages. A fragment points at something else.
+  // Do not focus the command line on a touch screen, where the keyboard would cover the messages,
+  // or if the URL's fragment points at another element.
   if (!matchMedia("(pointer: coarse)").matches && !location.hash) input.focus();
 })();

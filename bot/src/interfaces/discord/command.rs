@@ -40,8 +40,8 @@ pub fn definition(guild: Option<&str>) -> Value {
         .description("Ask for a change, look at a cluster, or decide on a request")
         .set_options(options);
     if guild.is_none() {
-        // Otherwise people could install Petrel for themselves. Everybody in their private
-        // conversations would then see its answers.
+        // Allow installation only in guilds. If people installed Petrel for their own accounts,
+        // everybody in their private conversations would see its answers.
         command = command
             .add_integration_type(InstallationContext::Guild)
             .contexts(vec![InteractionContext::Guild, InteractionContext::BotDm]);

@@ -61,7 +61,8 @@ impl ChatPlatform for Discord {
                 sent => sent,
             };
             sent.map_err(|failed| Undelivered {
-                // Only a card that is `may_be_posted` already can fail after a successful post.
+                // Checking the failed call is enough. Another call follows a successful post only
+                // if the card is already marked `may_be_posted`.
                 posted_nothing: failed.left_nothing(),
                 ..undelivered(&failed, delivery.attempts)
             })
@@ -292,8 +293,8 @@ impl Discord {
         }
     }
 
-    /// Tells a person in the channel that they do not accept direct messages. The message contains
-    /// nothing of the answer.
+    /// Posts in the channel that a person's settings block the direct message with their answer.
+    /// The post contains nothing of the answer.
     async fn explain_in_channel(&self, sending: &Sending<'_>) -> Result<String, Failed> {
         let user = reader(sending.delivery);
         let text = format!(
@@ -353,8 +354,8 @@ fn is_gone(failed: &Failed, is_fresh: bool) -> bool {
     failed.is_status(401) || failed.is_status(403) || (failed.is_status(404) && !is_fresh)
 }
 
-/// Returns a card with the complete corrected command, if there is one. Everybody can click its
-/// button, which does not show the command.
+/// Returns a card that shows the complete corrected command, if there is one. People need to see
+/// the command, because everybody can click the button that sends it.
 fn short_correction(card: &Card) -> Option<Card> {
     let line = card.buttons.iter().find(|button| button.id == "send")?.line.clone()?;
     let code = Some(Code { language: "text".into(), text: line });

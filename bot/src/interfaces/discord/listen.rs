@@ -285,7 +285,8 @@ async fn store_message(
 ) -> anyhow::Result<Option<Inbound>> {
     let (app, key, place) = (&discord.app, format!("discord:{id}"), from.place());
     let actor = receive::actor(app, from).await?;
-    // Strangers cause no calls to Discord. The inbox refuses and limits their commands.
+    // Check the thread only for known people, so that strangers cause no calls to Discord. The
+    // inbox refuses and limits the commands of strangers.
     let is_known = app.gate.who(&actor).await?.is_some();
     if is_known && thread::is_closed_for_message(discord, from).await? {
         app.ledger.post(&key, &place, None, &draw::json(&thread::refusal())).await?;

@@ -13,7 +13,7 @@ const PER_SECOND: usize = 45;
 /// The pause after the first response with status 401. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_secs(60);
 const LONGEST_PAUSE: Duration = Duration::from_secs(3_600);
-/// Number of stored rate limit windows above which Petrel removes the expired ones.
+/// Petrel removes expired rate limit windows when more than this many windows are stored.
 const WINDOWS: usize = 4_096;
 
 /// A group of calls with a common rate limit.

@@ -108,7 +108,7 @@ impl Agent {
     /// Stores a dry run of a command and returns its plan.
     async fn plan(&self, command: &str) -> CommandResult {
         let (app, now) = (&self.app, Timestamp::now());
-        // Petrel does not store the file of a dry run, which the later request would need.
+        // Refuse files. The later request would need the file, but a dry run does not store it.
         if attached(command).1.is_some() {
             return Ok(wrong("An agent cannot send files. Ask a person to send this one."));
         }
@@ -124,7 +124,8 @@ impl Agent {
             }
             Err(card) => return Ok(Reply::PrivateError(card)),
         };
-        // Petrel would request the later changes itself, without the limits for agents.
+        // With `--then`, Petrel itself would request the change on further clusters, which would
+        // bypass the limits for agents.
         if !line.parameters["then"].is_null() {
             return Ok(wrong("Do not use --then. Ask for the change on each cluster separately."));
         }

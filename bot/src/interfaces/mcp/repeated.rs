@@ -22,7 +22,7 @@ pub fn repeats(new: &Request, earlier: &Request) -> bool {
 
 fn command(request: &Request) -> (&str, Value, String) {
     let mut parameters = request.plan.parameters.clone();
-    // The time for approvers does not change what they approve.
+    // Ignore the time limit of the approval, because it does not change what people approve.
     parameters.as_object_mut().map(|parameters| parameters.remove("within_s"));
     (&request.plan.action, parameters, request.plan.target.key())
 }
@@ -31,8 +31,8 @@ fn steps(request: &Request) -> impl Iterator<Item = &Step> {
     request.plan.steps.iter().map(|step| step.shown())
 }
 
-/// Returns the uids of the objects in a plan. They identify a cluster that has several names in the
-/// configuration.
+/// Returns the uids of the objects in a plan. Equal uids show that two plans concern the same
+/// cluster, even if the configuration has several names for it.
 fn uids(request: &Request) -> BTreeSet<&String> {
     let of_steps = steps(request).flat_map(Step::changes).filter_map(|object| object.uid.as_ref());
     of_steps.chain(&request.plan.target.uid).collect()

@@ -155,7 +155,7 @@ mod tests {
             json!({"target": "deploy/checkout", "since": "2h", "namespace": "shop", "cluster": "prod-eu"});
         let typed = "logs-patterns deploy/checkout --since 2h --namespace shop --cluster prod-eu";
         assert_eq!(line("logs_patterns", arguments), Some(Ok(typed.into())));
-        // An argument becomes neither a command that writes nor an option.
+        // An argument must not be read as an option, or turn a query into a command that writes.
         for (tool, arguments, typed) in [
             ("drift", json!({"target": "accept"}), "drift -- accept"),
             ("inspect", json!({"cluster": "accept"}), "inspect -- accept"),

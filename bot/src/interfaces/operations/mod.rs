@@ -131,7 +131,8 @@ fn changed(request: &Value) -> Result<Value, String> {
     let has_label = |object: &Value| !object["metadata"]["labels"][ENDED].is_null();
     let has_finalizer =
         |object: &Value| items(&object["metadata"]["finalizers"]).any(|name| name == FINALIZER);
-    // Petrel needs both to notice a deletion, and to handle each object only once.
+    // Protect the finalizer and the label. Petrel needs the finalizer to notice a deletion, and the
+    // label to handle each object only once.
     let keeps_marks = match has_ended(old) {
         true => has_label(new) || !has_label(old),
         false => (has_label(old) || !has_label(new)) && has_finalizer(new) == has_finalizer(old),

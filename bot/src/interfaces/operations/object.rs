@@ -88,8 +88,8 @@ fn line(object: &Value, cluster: &str) -> Result<String, String> {
     let Some(Value::String(target)) = parameters.remove("target") else {
         return Err(format!("spec.action.{name} needs a target, such as deploy/checkout"));
     };
-    // Refuse changes of other clusters. A cluster names its own users, so another cluster cannot
-    // trust these names.
+    // Refuse commands for other clusters. Each cluster defines its own user names, so a name from
+    // this cluster proves nothing in another one.
     let all = actions::catalogue::action(name).map_or(&[][..], |action| action.definition().parameters);
     let next = all.iter().find(|parameter| parameter.kind == actions::catalogue::Kind::NextClusters);
     if let Some(next) = next.filter(|next| parameters.contains_key(&next.field())) {

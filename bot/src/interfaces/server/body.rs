@@ -30,7 +30,8 @@ const MEDIUM: u64 = 64 * 1024;
 /// Each part of a body counts as at least this many bytes, because a tiny part also needs memory.
 const MIN_PART: usize = 64;
 
-/// The places for bodies in one server. A request keeps its place until it has a response.
+/// Limits how many bodies one server receives at the same time. A place is a semaphore permit,
+/// which a request keeps until it has a response.
 pub struct Places {
     medium: Arc<Semaphore>,
     strangers: Arc<Semaphore>,

@@ -22,8 +22,9 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Maximum number of attempts to post a card with its picture, which take about six seconds. Slack
-/// first has to process an uploaded picture. Then Petrel posts the card without it.
+/// Maximum number of attempts to post a card with its picture, while Slack processes the upload.
+/// The attempts take about six seconds in total. If all fail, Petrel posts the card without the
+/// picture.
 const PICTURE_ATTEMPTS: u32 = 5;
 /// Delay before retrying a post whose outcome is unknown, because Slack may still process it.
 const UNCLEAR: Duration = Duration::from_secs(1);
@@ -150,8 +151,9 @@ impl Slack {
         // Petrel cannot edit such an answer.
         let changes = !matches!(delivery.subject, ledger::CardSubject::Said(_));
         if let Some(url) = reply.url.as_deref().filter(|_| !changes) {
-            // A direct conversation without the app is one between two people. Only one of them
-            // asked, and the other may not be allowed to read the answer.
+            // If the app is not a member of a direct conversation, two people are talking there.
+            // Answer only the person who asked, because the other may not be allowed to read the
+            // answer.
             let to_all = !channel.starts_with('D');
             match self.send_message(delivery, message, Via::ResponseUrl { url, to_all }).await {
                 Ok(_) => return Ok(NOT_EDITABLE.into()),

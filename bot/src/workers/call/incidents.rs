@@ -67,8 +67,8 @@ async fn look(
     Ok(Some(if page(app, pager, due, &incident, &why, now).await? { IDLE } else { RETRY }))
 }
 
-/// Removes the keys that Petrel cannot have made. They are not signed, so an attacker could
-/// otherwise make Petrel trigger or resolve any page of the paging service (G10).
+/// Removes deduplication keys of pages that Petrel cannot have made. Stored keys are not signed, so
+/// with a forged key an attacker could make Petrel trigger or resolve any page (G10).
 fn without_forged_keys(due: &DueCall, cluster: &str) -> DueCall {
     let mut due = due.clone();
     for key in [&mut due.page, &mut due.sent] {

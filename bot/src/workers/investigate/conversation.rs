@@ -44,7 +44,7 @@ pub struct InvestigationResult {
     pub results: Vec<ReadResult>,
     pub proposal: Option<Request>,
     pub used: ModelUsage,
-    /// The queries that people need to read the answer.
+    /// The permissions that people need to read the answer.
     pub guard: Guard,
 }
 
@@ -249,8 +249,8 @@ impl Conversation<'_> {
         Ok(format!("Result [{}]\n{text}", self.results.len()))
     }
 
-    /// Adds the queries that people need to read a tool's result. Ignores the parts of its card
-    /// that the model did not get.
+    /// Adds the permissions that people need to read a tool's result. Ignores the parts of the
+    /// result's card that the model did not get.
     fn needs(&mut self, guard: Guard) {
         let parts = guard.log.into_iter().chain(guard.fix).chain(guard.past);
         let now = Timestamp::now();

@@ -207,7 +207,8 @@ fn event(
     let fingerprint = Fingerprint::new(Origin::Event, name, &cluster, series);
     let text: Vec<String> = point.values.iter().map(|(name, value)| format!("{name} {value}")).collect();
     all.extend(point.values.into_iter().map(|(name, value)| (name.to_string(), value.to_string())));
-    // After a value from the future, all real values would look old.
+    // Limit the time to the time of arrival. After a value with a time in the future, all later
+    // values would look outdated.
     let at = time(point.at).map_or(context.received, |at| at.min(context.received));
     let event = Event {
         id: format!("{fingerprint}/{at}"),

@@ -16,7 +16,7 @@ use std::{
 };
 use tokio::sync::OwnedMutexGuard;
 
-/// The findings of a log end if it has no new records for this long.
+/// If a log has no new records for this long, its findings end.
 const SILENT: SignedDuration = SignedDuration::from_hours(24);
 /// Interval between two reports of the log message counts.
 const COUNTED: SignedDuration = SignedDuration::from_mins(10);

@@ -28,8 +28,8 @@ pub struct Alert {
     pub firing: bool,
     /// Start of the current episode, or of the last one.
     pub since: Timestamp,
-    /// End of the last episode, or its start if the sender does not know the end. Only used to
-    /// recognise late events.
+    /// When the last episode ended. If the sender reported no end time, this is the start of that
+    /// episode. Only used to recognise late events.
     pub until: Option<Timestamp>,
     /// Number of received events, including repetitions.
     #[serde(rename = "told")]
@@ -118,7 +118,8 @@ impl Alert {
         }
     }
 
-    /// Records a state change. Returns `otherwise` unless the alert is flapping.
+    /// Records a state change. Returns `otherwise`, but replaces `Change::Over` if the alert is
+    /// flapping, because the alert then stays active.
     fn turn(mut self, now: Timestamp, otherwise: Change) -> (Alert, Change) {
         self.turns.retain(|turn| now.duration_since(*turn) < WINDOW);
         if self.turns.len() == MAX_TURNS {
@@ -135,7 +136,7 @@ impl Alert {
         (self, change)
     }
 
-    /// Returns when the alert stops flapping if its state does not change again.
+    /// Returns the time at which the alert stops flapping if its state does not change again.
     pub fn settles_at(&self) -> Option<Timestamp> {
         let last = self.turns.last().filter(|_| self.flapping)?;
         Some(last.saturating_add(CALM).unwrap_or(Timestamp::MAX))

@@ -89,8 +89,8 @@ impl Brake {
     }
 
     /// Records that the problem has returned. If the last healing ended less than half an hour ago,
-    /// it counts as ineffective. If the target stayed healthy for longer, the count of ineffective
-    /// healings is reset.
+    /// that healing counts as ineffective. If the target stayed healthy for longer, the count of
+    /// ineffective healings is reset.
     pub fn again(self, now: Timestamp) -> Brake {
         match self.last {
             Some((at, true)) if now.duration_since(at) < HOLDS => {
@@ -101,8 +101,8 @@ impl Brake {
         }
     }
 
-    /// Starts a healing when its request is submitted, not when the run starts. Otherwise two
-    /// requests could wait for approval at the same time.
+    /// Starts a healing. Call this when its request is submitted, not when the run starts.
+    /// Otherwise two requests could wait for approval at the same time.
     pub fn begin(self, now: Timestamp) -> Result<Brake, Braked> {
         let brake = self.again(now);
         brake.allows(now)?;

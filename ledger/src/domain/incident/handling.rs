@@ -17,8 +17,9 @@ pub struct Handling {
     pub note: Option<String>,
     /// Why no rule handles this incident any more. For example, an approver denied the request.
     pub rests: Option<String>,
-    /// The action and target of the last step, if it ended without a request. `note` and `rests`
-    /// can then describe this target, which some readers of the incident may not see (G13).
+    /// The action and target of the last step, if that step ended without a request. `note` and
+    /// `rests` can then describe this target, so Petrel must check that the reader is allowed to
+    /// see the target (G13).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unplanned: Option<(String, Target)>,
     /// Reasons for which people were notified. Petrel notifies once per reason.

@@ -10,8 +10,9 @@ use std::collections::BTreeSet;
 
 /// Maximum number of alert names that an incident stores.
 const MAX_NAMES: usize = 50;
-/// A new incident inherits the takeover and the denial of its group's last incident, if that ended
-/// less than this long ago. Replacing a pod ends its alert, although the fault is still there.
+/// If an incident opens within this time after its group's last incident ended, it inherits the
+/// takeover and the denial of that incident. The fault may be the same, because replacing a pod
+/// ends the pod's alert without repairing the fault.
 pub const INHERITS_WITHIN: SignedDuration = SignedDuration::from_mins(15);
 
 /// All alerts of a group, from the first event until all are resolved. An ended incident never
@@ -55,7 +56,8 @@ pub struct Healing {
     /// Whether the gate stored no request with the id `request`, for example for lack of a plan.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_no_request: bool,
-    /// Whether the result is `NotDone` although an earlier step has changed the cluster.
+    /// Whether the healing ended as `NotDone` after one of its steps had already changed the
+    /// cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_partial: bool,
 }
@@ -116,7 +118,8 @@ impl Healing {
 }
 
 impl Incident {
-    /// Returns the names of the alerts for a title. With commas, they would read as one sentence.
+    /// Returns the names of the alerts for a title, joined by `+`. With commas, the names would
+    /// read as one sentence.
     pub fn alert_names(&self) -> String {
         self.names.iter().map(String::as_str).collect::<Vec<_>>().join(" + ")
     }

@@ -114,7 +114,8 @@ impl Silence {
                 cluster == event.text("cluster", None)
                     && namespace.is_none_or(|namespace| namespace == event.text("namespace", None))
             }
-            // A missing cluster or namespace is no wildcard. The policy allowed only this target.
+            // Compare exactly, because the policy allowed the silence only for this target. A
+            // missing cluster or namespace is not a wildcard.
             None => self.matcher == Matcher::of(&Group::of(event)),
         };
         is_covered && (self.from..self.until).contains(&now)

@@ -17,7 +17,7 @@ use std::collections::HashMap;
 pub struct Since {
     /// Reads healings that started after this time.
     pub attempts: Option<Timestamp>,
-    /// Rules whose healings count in all clusters together.
+    /// For these rules, reads the healings of all clusters.
     pub rules: Vec<String>,
     /// Names of alerts that mean that a node is down.
     pub node_down: Vec<String>,
@@ -28,7 +28,7 @@ pub struct Since {
 pub struct HealingState {
     pub incident: Incident,
     pub handling: Handling,
-    /// The oldest 20 active alerts of the incident, each with its last event in state firing.
+    /// The oldest 20 active alerts of the incident, each with its last firing event.
     pub alerts: Vec<(Alert, Event)>,
     /// The circuit breakers of the incident's target, one for each rule.
     pub brakes: Vec<Brake>,

@@ -20,9 +20,9 @@ pub struct Heard {
 
 impl Ledger {
     /// Claims open incidents that are due or whose request has changed. Other replicas cannot claim
-    /// them until `now + lease`. Skips `except`, on which the caller is already working. `heard`
-    /// limits the search to incidents with a wake-up, `None` searches all. Ends incidents without a
-    /// valid signature, so that they do not block others.
+    /// them until `now + lease`. Skips `except`, on which the caller is already working. If `heard`
+    /// is set, searches only incidents with a wake-up. Otherwise searches all incidents. Ends
+    /// incidents without a valid signature, so that they do not block others.
     pub async fn claim_incidents(
         &self,
         limit: u32,

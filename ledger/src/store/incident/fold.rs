@@ -40,7 +40,7 @@ pub struct AlertRow {
     pub settle_at: Option<Timestamp>,
     /// When the episode of the alert began, if it has just begun.
     pub began_at: Option<Timestamp>,
-    /// The last event in state firing. `None` keeps the stored event.
+    /// The last event that reported the alert as firing. `None` keeps the stored event.
     pub event: Option<Event>,
 }
 

@@ -90,8 +90,8 @@ impl Ledger {
             query.push(" and cluster = ").push_bind(cluster);
         }
         if let Some(namespace) = &filter.namespace {
-            // `place` is `Group::key`. Search it as text, because the JSON functions of PostgreSQL
-            // fail on a forged row.
+            // The column `place` contains the JSON from `Group::key`. Search it as text, because
+            // the JSON functions of PostgreSQL could fail on a forged row.
             let field = format!("\"namespace\":{}", json!(namespace));
             query.push(" and position(").push_bind(field).push(" in place) > 0");
         }
@@ -163,8 +163,7 @@ impl Ledger {
         Ok(ids.into_iter().map(IncidentId).collect())
     }
 
-    /// Returns the oldest 20 active alerts of an incident, each with its last event in state
-    /// firing.
+    /// Returns the oldest 20 active alerts of an incident, each with its last firing event.
     pub async fn alerts(&self, id: IncidentId) -> Result<Vec<(Alert, Event)>> {
         let query = sqlx::query_scalar!(
             r#"select row_to_json(t)::text as "alert!" from trouble t
@@ -185,7 +184,8 @@ impl Ledger {
     }
 
     /// Reads the last event from the row of an alert. Returns `None` if the alert is resolved, even
-    /// if it is still active because it flaps. A watcher must report its next start.
+    /// if it still counts as active because it flaps. Otherwise a watcher would not report that the
+    /// problem has begun again.
     pub(in crate::store) fn last_event(&self, row: &str) -> Option<Event> {
         let (alert, event) = self.with_event(&self.readable::<AlertColumns>("alert", row)?)?;
         alert.firing.then_some(event)
@@ -195,7 +195,7 @@ impl Ledger {
         Ok(self.alert_columns(fingerprint).await?.and_then(|row| row.alert(self)))
     }
 
-    /// Returns the last event of an alert in state firing.
+    /// Returns the last event that reported the alert as firing.
     pub async fn alert_event(&self, fingerprint: Fingerprint) -> Result<Option<Event>> {
         Ok(self.alert_columns(fingerprint).await?.and_then(|row| row.event(self)))
     }

@@ -57,7 +57,7 @@ impl IncidentColumns {
     }
 }
 
-/// An alert and its last event in state firing.
+/// An alert and the last event that reported it as firing.
 #[derive(Deserialize)]
 pub(super) struct AlertColumns {
     pub fingerprint: String,

@@ -91,9 +91,9 @@ fn is_approved(request: &Request, votes: &[Vote]) -> bool {
     }
 }
 
-/// Returns the time from which all new requests have signed steps and successes. Replicas of the
-/// version before migration 0165 get one day to stop. The serving role can change neither this time
-/// nor the signed time of a request.
+/// Returns the time from which all new requests have signed steps and successes. This is one day
+/// after migration 0165, so that replicas of the previous version have time to stop. The serving
+/// role can change neither this time nor the signed time of a request.
 async fn signed_since(conn: &mut PgConnection) -> Result<Timestamp> {
     let query = sqlx::query_scalar(
         "select installed_on + interval '1 day' from _sqlx_migrations where version = 165",
@@ -188,7 +188,8 @@ impl Ledger {
                 fault(format!("nobody approved its run {}", run.id));
             }
         }
-        // Without this signature, `verified` has no effect. Only a wrong one is a fault.
+        // A missing signature is not a fault, because `verified` then has no effect. A wrong
+        // signature is a fault.
         for run in runs {
             let is_wrong = |signature: &str| !self.keys.verify("verified", &run.id, signature);
             if run.verified_signature.as_deref().is_some_and(is_wrong) {

@@ -150,7 +150,8 @@ proptest! {
                 Event::Crash => node.reader = None,
             }
         }
-        // A call may only recognise the end of one rotated file, so several calls are necessary.
+        // One call of `look` may do no more than find the end of a rotated file, so call it
+        // repeatedly.
         for _ in 0..2 + 2 * node.rotations {
             node.look();
         }

@@ -35,7 +35,7 @@ pub struct Files {
     pub prometheus: PathBuf,
     /// The data folder of Alertmanager.
     pub alertmanager: PathBuf,
-    /// The port of Prometheus on loopback, which the configuration contains.
+    /// The port of Prometheus on loopback, as written in Petrel's configuration.
     pub prometheus_port: u16,
     tokens: Vec<String>,
 }
@@ -44,7 +44,7 @@ impl Files {
     /// Creates the data folder and its missing files.
     pub fn prepare(data: &Path) -> anyhow::Result<Files> {
         usable(data)?;
-        fs::create_dir_all(data).with_context(|| format!("create {}", data.display()))?;
+        fs::create_dir_all(data).with_context(|| format!("cannot create {}", data.display()))?;
         let folder = data.canonicalize()?;
         let mut tokens = Vec::new();
         for (name, _) in PEOPLE {
@@ -55,7 +55,7 @@ impl Files {
         let [prometheus, alertmanager, rules] =
             ["prometheus", "alertmanager", "rules"].map(|name| folder.join(name));
         for folder in [&prometheus, &alertmanager, &rules] {
-            fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
+            fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
             end_left_behind(folder);
         }
         let port = port(&prometheus.join("port"), &config)?;
@@ -90,7 +90,7 @@ impl Files {
     /// Writes the kubeconfig of a cluster. The port of the cluster changes with each start.
     pub fn write_kubeconfig(&self, name: &str, text: &str) -> anyhow::Result<()> {
         let path = self.folder.join(format!("{name}.kubeconfig"));
-        secret(&path, text).with_context(|| format!("write {}", path.display()))
+        secret(&path, text).with_context(|| format!("cannot write {}", path.display()))
     }
 
     /// Returns the last lines of Petrel's log.
@@ -130,7 +130,7 @@ fn token(folder: &Path, name: &str) -> anyhow::Result<String> {
         return Ok(text.trim().to_owned());
     }
     let token = new_token()?;
-    secret(&path, &format!("{token}\n")).with_context(|| format!("write {}", path.display()))?;
+    secret(&path, &format!("{token}\n")).with_context(|| format!("cannot write {}", path.display()))?;
     Ok(token)
 }
 
@@ -149,7 +149,7 @@ fn write_if_missing(path: &Path, text: &str) -> anyhow::Result<()> {
     if path.exists() {
         return Ok(());
     }
-    fs::write(path, text).with_context(|| format!("write {}", path.display()))
+    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Returns the port that Prometheus had at the previous start. If another program uses this port
@@ -162,9 +162,9 @@ fn port(file: &Path, config: &Path) -> anyhow::Result<u16> {
     let port = free_port().context("find a free port")?;
     if let (Some(before), Ok(text)) = (before, fs::read_to_string(config)) {
         fs::write(config, text.replace(&address(before), &address(port)))
-            .with_context(|| format!("write {}", config.display()))?;
+            .with_context(|| format!("cannot write {}", config.display()))?;
     }
-    fs::write(file, port.to_string()).with_context(|| format!("write {}", file.display()))?;
+    fs::write(file, port.to_string()).with_context(|| format!("cannot write {}", file.display()))?;
     Ok(port)
 }
 

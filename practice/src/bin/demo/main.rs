@@ -48,7 +48,8 @@ const END_WITHIN: Duration = Duration::from_secs(20);
 #[tokio::main]
 async fn main() -> ExitCode {
     match run().await {
-        // Do not wait until the history of metrics is complete. The next start writes it again.
+        // Exit at once, even if the history of metrics is still being written. The next start
+        // writes the history again.
         Ok(()) => std::process::exit(0),
         Err(error) => {
             eprintln!("The demo failed: {error:#}\nStart it again to continue with the same data.");
@@ -148,7 +149,7 @@ async fn cluster(files: &Files, name: &str) -> anyhow::Result<Practice> {
         fresh.stop().await;
     }
     let cluster =
-        Practice::start(config).await.with_context(|| format!("start the practice cluster {name}"))?;
+        Practice::start(config).await.with_context(|| format!("cannot start the practice cluster {name}"))?;
     files.write_kubeconfig(name, &cluster.kubeconfig())?;
     Ok(cluster)
 }
@@ -170,7 +171,7 @@ fn kafka(cluster: &Practice) {
 /// so Ctrl-C reaches only the demo, which stops all programs in the right order.
 fn serve(files: &Files, listen: SocketAddr) -> anyhow::Result<Child> {
     let program = std::env::current_exe()?.with_file_name("petrel");
-    let log = File::create(&files.log).with_context(|| format!("create {}", files.log.display()))?;
+    let log = File::create(&files.log).with_context(|| format!("cannot create {}", files.log.display()))?;
     Command::new(&program)
         .arg("serve")
         .arg("--config")
@@ -182,7 +183,7 @@ fn serve(files: &Files, listen: SocketAddr) -> anyhow::Result<Child> {
         .process_group(0)
         .kill_on_drop(true)
         .spawn()
-        .with_context(|| format!("start {}; build it with `cargo build -p bot`", program.display()))
+        .with_context(|| format!("cannot start {}; build it with `cargo build -p bot`", program.display()))
 }
 
 /// Returns the address at which people open the console. In a container, it differs from the

@@ -17,8 +17,8 @@ pub async fn run(files: &Files, petrel: SocketAddr, production: &Practice) {
 
 async fn follow(files: &Files, petrel: SocketAddr, production: &Practice) -> anyhow::Result<()> {
     let folder = files.patrol();
-    let mut logs = PodLogs::new(folder.join("pods")).context("write logs")?;
-    let log = File::create(folder.join("log")).context("create the agent's log")?;
+    let mut logs = PodLogs::new(folder.join("pods")).context("cannot write logs")?;
+    let log = File::create(folder.join("log")).context("cannot create the agent's log")?;
     let _agent = Command::new(std::env::current_exe()?.with_file_name("petrel"))
         .args(["patrol", "--url", &format!("http://{petrel}/hook/patrol/nodes")])
         .args(["--token-file".as_ref(), files.hook_token().as_os_str()])
@@ -30,9 +30,9 @@ async fn follow(files: &Files, petrel: SocketAddr, production: &Practice) -> any
         .process_group(0)
         .kill_on_drop(true)
         .spawn()
-        .context("start the agent")?;
+        .context("cannot start the agent")?;
     loop {
-        logs.write(production).context("write logs")?;
+        logs.write(production).context("cannot write logs")?;
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 }

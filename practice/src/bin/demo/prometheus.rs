@@ -62,7 +62,8 @@ impl Watching {
         clusters: [(&'static str, &Practice); 2],
     ) -> anyhow::Result<Watching> {
         let (port, folder) = (free_port().context("find a free port")?, &files.alertmanager);
-        fs::write(folder.join("alertmanager.yml"), receivers(petrel)).context("write alertmanager.yml")?;
+        fs::write(folder.join("alertmanager.yml"), receivers(petrel))
+            .context("cannot write alertmanager.yml")?;
         let arguments = [
             format!("--config.file={}", folder.join("alertmanager.yml").display()),
             format!("--storage.path={}", folder.join("data").display()),
@@ -71,9 +72,10 @@ impl Watching {
         let alertmanager = Server::start(ALERTMANAGER, folder, port, &arguments).await?;
         let folder = &files.prometheus;
         let (config, tsdb) = (folder.join("prometheus.yml"), folder.join("tsdb"));
-        fs::create_dir_all(&tsdb).with_context(|| format!("create {}", tsdb.display()))?;
-        fs::write(&config, scrape(&clusters, port)).with_context(|| format!("write {}", config.display()))?;
-        fs::write(folder.join("rules.yml"), ALERTS).context("write rules.yml")?;
+        fs::create_dir_all(&tsdb).with_context(|| format!("cannot create {}", tsdb.display()))?;
+        fs::write(&config, scrape(&clusters, port))
+            .with_context(|| format!("cannot write {}", config.display()))?;
+        fs::write(folder.join("rules.yml"), ALERTS).context("cannot write rules.yml")?;
         measure_past(folder, &clusters).await?;
         let arguments = [
             format!("--config.file={}", config.display()),
@@ -191,7 +193,10 @@ async fn measure_past(folder: &Path, clusters: &[(&'static str, &Practice); 2]) 
         out.write_all(b"# EOF\n")?;
         out.flush()
     });
-    written.await.context("write the history of metrics")?.context("write the history of metrics")?;
+    written
+        .await
+        .context("cannot write the history of metrics")?
+        .context("cannot write the history of metrics")?;
     let made = Command::new("promtool")
         // With the default block length of two hours, promtool would read the text once per block.
         .args(["tsdb", "create-blocks-from", "--max-block-duration=720h", "openmetrics"])
@@ -200,7 +205,7 @@ async fn measure_past(folder: &Path, clusters: &[(&'static str, &Practice); 2]) 
         .kill_on_drop(true)
         .output()
         .await
-        .context("start promtool")?;
+        .context("cannot start promtool")?;
     let _ = fs::remove_file(&text);
     if !made.status.success() {
         bail!(

@@ -23,8 +23,8 @@ pub struct Server {
 
 impl Server {
     /// Starts a server and waits until `/-/ready` succeeds. The server has its own process group,
-    /// so Ctrl-C does not reach it. One argument must contain the data folder, which identifies
-    /// servers of an earlier start.
+    /// so Ctrl-C does not reach it. One argument must contain the data folder, so that a later
+    /// start of the demo can recognise a leftover server.
     pub async fn start(
         name: &'static str,
         folder: &Path,
@@ -32,7 +32,7 @@ impl Server {
         arguments: &[String],
     ) -> anyhow::Result<Server> {
         let written = folder.join("log");
-        let log = File::create(&written).with_context(|| format!("create {}", written.display()))?;
+        let log = File::create(&written).with_context(|| format!("cannot create {}", written.display()))?;
         let mut process = Command::new(name)
             .args(arguments)
             .arg(format!("--web.listen-address={}", at(port)))
@@ -43,9 +43,9 @@ impl Server {
             .process_group(0)
             .kill_on_drop(true)
             .spawn()
-            .with_context(|| format!("start {name}"))?;
+            .with_context(|| format!("cannot start {name}"))?;
         fs::write(folder.join("pid"), process.id().unwrap_or_default().to_string())
-            .context("store its process id")?;
+            .context("cannot store its process id")?;
         let ready = async {
             while !is_ready(at(port), "/-/ready").await {
                 tokio::time::sleep(Duration::from_millis(100)).await;

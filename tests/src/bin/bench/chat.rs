@@ -137,7 +137,7 @@ async fn clicks() -> Result<()> {
     let (ann, ops) = (env.api("ann"), slack::channel_id("ops"));
     let (mut slack_ms, mut discord_ms) = (Vec::new(), Vec::new());
     for n in 0..CLICKS {
-        // Ann cancels every second request, so it changes nothing.
+        // Ann cancels every second request, so only half of the requests change the replicas.
         let applied = n.div_ceil(2);
         let line = format!("scale deploy/checkout {}{}", 1 + (applied + 1) % 2, env.at());
         let id = ann.request_for(&line).await;

@@ -22,7 +22,8 @@ use workload::LOADS;
 
 /// The start-up time of a pod.
 const START_UP: Duration = Duration::from_secs(300);
-/// Number of replicas that the busiest 5 % of the history need at the usual target.
+/// Pods are sized so that the 95th percentile of the load needs this many replicas at a utilisation
+/// of 70 %.
 const USUAL: f64 = 20.0;
 const BOUNDS: (u32, u32) = (2, 200);
 const DAY: Duration = Duration::from_secs(24 * 3600);

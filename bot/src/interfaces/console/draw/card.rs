@@ -103,7 +103,8 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
         _ => all.len(),
     };
     let (first, more) = all.split_at(shown);
-    // This card collapses its incident. Repeat the likely cause at the top for approvers.
+    // The incident below this card is collapsed, so repeat its earlier changes at the top.
+    // Approvers need to see them as the likely cause.
     let folded = card.incident.iter().filter(|_| is_short).flat_map(|incident| &incident.fields);
     let causes = folded.filter(|(label, _)| label == PAST[0]);
     let first: Vec<_> = causes.chain(first).cloned().collect();

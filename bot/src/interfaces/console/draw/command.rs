@@ -99,7 +99,8 @@ fn control(field: &Field, value: &str, words: &[String], form: &Form<'_>) -> Mar
     let Field { name, help, takes, is_required, before, .. } = field;
     let is_missing_why =
         name == WHY && form.wrong.is_some_and(|card| card.buttons.iter().any(|button| button.wants_reason));
-    // Only the label says that the policy needs a reason: the browser must still send a dry run.
+    // If the policy needs a reason, mark only the label and do not make the field required. The
+    // browser must still be able to send a dry run without a reason.
     let is_marked = *is_required || is_missing_why || (name == WHY && form.needs_why);
     let list = format!("words-{name}");
     // The label already says "Why" or "Cluster", so the help does not repeat it.

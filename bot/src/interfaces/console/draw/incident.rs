@@ -124,7 +124,7 @@ fn timeline(
     };
     for change in changes.iter().rev() {
         let by = change.by.as_ref().map(|by| format!(" (by {by})")).unwrap_or_default();
-        add(Some(change.at), change.tone, format!("Change: {}{by}", change.text));
+        add(Some(change.at), tone(change.tone), format!("Change: {}{by}", change.text));
     }
     add(Some(times.began), "bad", "Problem began".into());
     add(Some(times.detected), "bad", "Detected".into());

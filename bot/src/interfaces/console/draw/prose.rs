@@ -63,7 +63,7 @@ fn link_at(text: &str) -> Option<(TextPart<'_>, usize)> {
     let is_web = text.starts_with("https://") || text.starts_with("http://");
     let word = text.split_whitespace().next().filter(|_| is_web)?;
     let address = word.trim_end_matches(['.', ',', ';', ':', '!', '?', ')', ']', '"', '\'']);
-    // Accept only ASCII, because other letters can imitate a known URL.
+    // Accept only ASCII, because letters of other alphabets can imitate a known URL.
     let is_plain = address.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>\"'`\\{}|^".contains(&byte));
     let has_host = address.split_once("://").is_some_and(|(_, rest)| !rest.is_empty());
     (is_plain && has_host).then_some((TextPart::Link(address), address.len()))

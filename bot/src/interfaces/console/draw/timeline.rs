@@ -1,7 +1,7 @@
 //! Draws the timeline of a cluster, a namespace or an object.
 
 use super::incident;
-use super::parts::{local, time};
+use super::parts::{local, time, tone};
 use crate::{cards::visible, timeline::Moment};
 use heal::incident::{Handling, Incident, Silence};
 use ledger::RequestId;
@@ -51,7 +51,7 @@ impl Happened {
 fn line(moment: &Moment) -> Markup {
     let text = visible::line(&moment.text);
     html! {
-        li class={ "tone-" (moment.tone) } {
+        li class={ "tone-" (tone(moment.tone)) } {
             (time(moment.at)) " "
             @match moment.link.as_deref().filter(|link| local(link)) {
                 Some(link) => a href=(link) { (text) },

@@ -220,15 +220,16 @@ fn failed(app: &App, to: &str, why: &str) -> Response {
     (StatusCode::BAD_GATEWAY, sign_in::draw(to, name, Some(text))).into_response()
 }
 
-/// Returns the verified e-mail address as the identity if the policy file contains the address but
-/// not the subject. Otherwise returns the subject.
+/// Returns the person's identity, which is normally the subject. Uses the verified e-mail address
+/// instead if the policy file lists the address but not the subject.
 fn identity(app: &App, provider: &str, claims: &Map<String, Value>) -> Option<Actor> {
     let text = |name: &str| claims.get(name).and_then(Value::as_str);
     let subject: Actor = format!("oidc:{provider}:{}", text("sub")?).parse().ok()?;
     // Some providers send the string "true" instead of a boolean.
     let is_verified = claims.get("email_verified").is_some_and(|it| *it == true || *it == "true");
     let email = text("email").filter(|_| is_verified);
-    // Change only ASCII letters. The Kelvin sign would become the `k` of another address.
+    // Convert only ASCII letters to lower case. Unicode rules would turn the Kelvin sign into `k`,
+    // and so produce another person's address.
     let email = email.and_then(|email| format!("email:{}", email.to_ascii_lowercase()).parse::<Actor>().ok());
     let policy = app.policy.current();
     let is_named = |actor: &Actor| policy.who(actor).is_some();

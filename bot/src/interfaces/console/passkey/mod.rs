@@ -35,7 +35,8 @@ use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
 const NO_SUCH: ErrorPage = ErrorPage::NotFound("This request does not exist.");
-/// Returns the subject of the challenge for a new passkey. It changes with each new passkey.
+/// Returns the subject of the challenge for adding a passkey. The subject contains the number of
+/// existing passkeys, so it changes after each addition.
 fn adding(count: usize) -> String {
     format!("add {count}")
 }
@@ -149,7 +150,8 @@ pub(super) async fn add(
     }
     let challenge = challenge(&viewer, &adding(app.ledger.passkeys(&person).await?.len()));
     if count > 0 {
-        // The confirmation covers the new key, so that a copy of it cannot add another key.
+        // The confirmation covers the new key, so that a copied confirmation cannot add another
+        // key.
         let with_key = URL_SAFE_NO_PAD.encode(format!("{challenge}{}", add.new_key));
         check(&app, &viewer, &add.used, &with_key, &console).await?;
     }
@@ -244,7 +246,8 @@ pub(super) async fn approve(
     check(&app, &viewer, &form.used, &challenge, &console(&app, &headers)?).await?;
     app.ledger.confirm_with_passkey(request, &viewer.who().person, &digest).await?;
     let now = Timestamp::now();
-    // Some people may read the request only while its run asks them.
+    // Some people may read the request only while its run waits for their answer, so they lose
+    // access by answering.
     let keeps_access = app.may_read(&viewer.who(), &crate::access::guard::Guard::request(&view.request), now);
     let reply = if let Some((_, choice)) = protected(&view) {
         let why = form.reason.as_deref().filter(|why| !why.trim().is_empty());

@@ -29,7 +29,7 @@ pub fn fenced(text: &str, room: usize, keep: VisiblePart) -> (Vec<String>, bool)
         while !rest.is_empty() {
             let (fits, more) = prefix(rest, SECTION - FENCE - used);
             if !more.is_empty() && used > 0 {
-                // Start the next block with a line that does not fit.
+                // The line does not fit into this block, so move it to the next one.
                 blocks.push(fence(&part));
                 (part, used) = (String::new(), 0);
                 continue;
