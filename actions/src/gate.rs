@@ -46,6 +46,13 @@ const MAX_REASON_CHARS: usize = 4_000;
 static LINK_CODE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new("[[:alnum:]]{4}-[[:alnum:]]{4}-[[:alnum:]]{4}").expect("a valid pattern"));
 
+/// Returns the parts of a text that look like a code for `people link`. The parts can overlap, so
+/// that `link-K7QF-M2XD-9TRA` yields its code too.
+pub fn link_codes(text: &str) -> impl Iterator<Item = &str> {
+    let next = move |last: &regex::Match<'_>| LINK_CODE.find_at(text, last.start() + 1);
+    std::iter::successors(LINK_CODE.find(text), next).map(|found| found.as_str())
+}
+
 /// The gate for all changes. Cloning it is cheap.
 #[derive(Clone)]
 pub struct Gate {
@@ -125,7 +132,7 @@ impl Gate {
         let who = self.who(actor).await?;
         if who.is_none() {
             let because = self.stranger(actor).to_string();
-            // A mistyped `people link` contains a code that is still valid.
+            // A mistyped `people link` contains a code, which is a secret.
             let line = hide_typed(&LINK_CODE.replace_all(line, HIDDEN));
             let body = json!({ "line": line, "place": place, "because": because });
             self.ledger.refused_stranger("ask.rejected", actor.as_str(), "", &body, now).await?;
@@ -216,7 +223,7 @@ impl Gate {
         let is_typed = matches!(related, Related::Line(_)) && ask.place.is_some();
         if is_typed
             && ask.parameters == with_files
-            && let Some(request) = self.same_awaiting(&ask, &shown, &decision, now).await?
+            && let Some(request) = self.same_awaiting(&ask, &who, &shown, &decision, now).await?
         {
             let why = format!("already requested: request {} is waiting for approval", request.id.short());
             self.reject(&ask, Unplanned::Nothing(why), now).await?;
@@ -261,10 +268,12 @@ impl Gate {
         }
     }
 
-    /// Finds a request for the same change that waits for the same approvals.
+    /// Finds a request for the same change that waits for the same approvals, or for an approval
+    /// that `who` can give.
     async fn same_awaiting(
         &self,
         ask: &Ask,
+        who: &Who,
         shown: &Shown,
         decision: &Decision,
         now: Timestamp,
@@ -281,13 +290,20 @@ impl Gate {
         };
         let is_same = |earlier: &Request| {
             earlier.expires_at.is_some_and(|at| at > now)
-                && earlier.decision == *decision
                 && earlier.plan.summary == shown.plan.summary
                 && earlier.ask.parameters == ask.parameters
                 && earlier.ask.not_before == ask.not_before
                 && earlier.ask.break_glass == ask.break_glass
         };
-        Ok(self.ledger.requests(&filter).await?.into_iter().find(is_same))
+        let same: Vec<Request> = self.ledger.requests(&filter).await?.into_iter().filter(is_same).collect();
+        if !ask.break_glass {
+            for earlier in &same {
+                if self.may_approve(who, earlier).await? {
+                    return Ok(Some(earlier.clone()));
+                }
+            }
+        }
+        Ok(same.into_iter().find(|earlier| earlier.decision == *decision))
     }
 
     /// Returns true if planning this request again gives the same plan. Writes nothing.
@@ -407,8 +423,16 @@ impl Gate {
             approved: None,
             ledger: Some(&self.ledger),
         };
-        match tokio::time::timeout(PLAN_DEADLINE, cluster::with_warnings(action.plan(context))).await {
-            Ok((Ok(mut plan), warnings)) => {
+        let Ok((planned, warnings)) =
+            tokio::time::timeout(PLAN_DEADLINE, cluster::with_warnings(action.plan(context))).await
+        else {
+            let (name, limit) = (cluster.name(), PLAN_DEADLINE.as_secs());
+            return Err(Unplanned::NoPlan(format!(
+                "cluster {name} did not respond within {limit} s; check it with `clusters`, then try again"
+            )));
+        };
+        match planned {
+            Ok(mut plan) => {
                 cluster::add_warnings(&mut plan, warnings);
                 gitops::warn(&of_person, &mut plan).await;
                 let mut shown = catalogue::shown(&plan, self.ledger.keys());
@@ -416,15 +440,9 @@ impl Gate {
                 shown.plan.blast.notes.extend(warning);
                 Ok(PlannedRequest { cluster, plan, shown, activity })
             }
-            Ok((Err(error @ PlanError::Nothing(_)), _)) => Err(Unplanned::Nothing(error.to_string())),
-            Ok((Err(PlanError::Occupied(reason)), _)) => Err(Unplanned::Declined(Refusal::Policy { reason })),
-            Ok((Err(error), _)) => Err(Unplanned::NoPlan(error.to_string())),
-            Err(_) => {
-                let (name, limit) = (cluster.name(), PLAN_DEADLINE.as_secs());
-                Err(Unplanned::NoPlan(format!(
-                    "cluster {name} did not respond within {limit} s; check it with `clusters`, then try again"
-                )))
-            }
+            Err(error @ PlanError::Nothing(_)) => Err(Unplanned::Nothing(error.to_string())),
+            Err(PlanError::Occupied(reason)) => Err(Unplanned::Declined(Refusal::Policy { reason })),
+            Err(error) => Err(Unplanned::NoPlan(error.to_string())),
         }
     }
 

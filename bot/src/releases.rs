@@ -152,7 +152,8 @@ async fn health(
         Err(error) => return ReleaseHealth { is_good: false, text: error.to_string(), guard },
     };
     if troubles.is_empty() {
-        return ReleaseHealth { is_good: true, text: format!("{count} objects, all ready"), guard };
+        let text = if count == 1 { "1 object, ready".into() } else { format!("{count} objects, all ready") };
+        return ReleaseHealth { is_good: true, text, guard };
     }
     let named = troubles.iter().take(MAX_TROUBLES);
     let named: Vec<String> =

@@ -434,18 +434,6 @@ fn search(subject: &TimelineSubject, namespace: Option<&str>, since: Timestamp) 
     }
 }
 
-/// Returns the colour of a request.
-fn tone(request: &Request) -> Tone {
-    match request.state {
-        RequestState::Awaiting | RequestState::Approved => Tone::Waiting,
-        RequestState::Succeeded if request.ask.break_glass => Tone::Neutral,
-        RequestState::Succeeded => Tone::Good,
-        RequestState::Running | RequestState::Verifying => Tone::Working,
-        RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => Tone::Bad,
-        _ => Tone::Neutral,
-    }
-}
-
 fn of_request(request: &Request, at: Timestamp) -> Moment {
     let person = request.ask.person.to_string();
     // Say "requested by", because a bare name after these states would look like the approver.
@@ -455,7 +443,7 @@ fn of_request(request: &Request, at: Timestamp) -> Moment {
         state => (state.word().to_string(), Some(person)),
     };
     Moment {
-        tone: tone(request),
+        tone: draw::request_tone(request),
         by,
         link: Some(format!("/requests/{}", request.id)),
         request: Some(request.id),
@@ -518,6 +506,15 @@ mod tests {
         let request = Request::new(RequestId::new(), ask, shown, decision, String::new(), testing::NOW);
         let Moment { text, by, .. } = of_request(&request, testing::NOW);
         assert!(text.ends_with(": needs approval, requested by ann") && by.is_none(), "{text}, {by:?}");
+    }
+
+    #[test]
+    fn a_request_has_the_same_colour_as_in_lists() {
+        let (shown, ask) = (testing::shown(&testing::plan("checkout")), testing::ask("checkout"));
+        let decision = Decision::Needs { rule: String::new(), quorum: testing::quorum(1) };
+        let mut request = Request::new(RequestId::new(), ask, shown, decision, String::new(), testing::NOW);
+        request.state = RequestState::Unknown;
+        assert_eq!(of_request(&request, testing::NOW).tone, Tone::Urgent);
     }
 
     #[test]

@@ -70,14 +70,14 @@ tests:
               summary: Petrel does not answer
               description: No replica reports metrics, so people cannot approve changes and Petrel heals nothing. Look at Petrel's pods and database.
 
-  - name: an undo is late for two minutes, and another one keeps failing
+  - name: an undo is late for two minutes, and another one keeps failing during a restart
     interval: 1m
     input_series:
-      - {series: petrel_overdue_undos, values: 1 1 0 1x10}
+      - {series: petrel_overdue_undos, values: 1 1 0 0 0 0 1 1 1 0 1x10}
     alert_rule_test:
-      - {alertname: PetrelUndoOverdue, eval_time: 7m}
+      - {alertname: PetrelUndoOverdue, eval_time: 5m}
       - alertname: PetrelUndoOverdue
-        eval_time: 8m
+        eval_time: 11m
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:

@@ -109,6 +109,7 @@ fn break_glass_goes_before_an_action_and_needs_a_reason() {
     assert_eq!(line.canonical, "break-glass restart deploy/checkout --why \"all hang\" -n shop -c prod-eu");
     assert!(wrong("break-glass restart deploy/checkout -n shop -c prod-eu").contains("--why"));
     assert!(wrong("break-glass restart deploy/checkout -n shop -c prod-eu --why ' '").contains("reason"));
+    assert!(wrong("break-glass restart deploy/checkout -n shop -c prod-eu --why '...'").contains("reason"));
     assert!(wrong("break-glass get pods").contains("there is no command 'get'"));
     assert!(wrong("break-glass").contains("Put it before any command that changes something."));
 }
@@ -254,6 +255,10 @@ fn habits_from_other_tools_get_advice() {
         ("approve", "Example: approve <ID> prod-eu"),
         ("undo", "To take back a release, use `rollback`."),
         ("undo", "`requests --all` lists"),
+        ("silence payments 1h", "`incidents` lists the open incidents"),
+        ("why payments", "`incidents` lists the open incidents"),
+        ("logs -l app=payments", "`get pods -l LABELS`"),
+        ("get pods --field-selector status.phase=Failed", "`-l` selects objects by their labels"),
     ] {
         assert!(wrong(line).contains(advice), "{line}: {}", wrong(line));
     }

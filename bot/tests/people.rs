@@ -91,6 +91,17 @@ async fn a_stolen_code_is_noticed_links_no_further_identities_and_is_undone_with
     let eve = types(&env, "console:eve", &format!("petrel people LINK {code}")).await;
     assert!(eve.contains("You are eve already"), "{eve}");
     assert!(types(&env, NEW, &format!("people link {code}")).await.contains("was not linked"));
+    // A mistyped command invalidates its code too, whoever types it.
+    for (at, (who, start)) in
+        [("console:bob", ""), ("console:bob", "people link-"), ("discord:G1:5", "link ")]
+            .into_iter()
+            .enumerate()
+    {
+        let code = self::code(&env, "console:bob").await;
+        types(&env, who, &format!("{start}{code}")).await;
+        let late = types(&env, &format!("discord:G1:9{at}"), &format!("people link {code}")).await;
+        assert!(late.contains("The code is not valid"), "{start}: {late}");
+    }
 
     // An unknown identity can use the code. Petrel notifies bob in the room where he requested the
     // code.

@@ -145,7 +145,8 @@ async fn an_incident_shows_a_manual_fix_from_its_request_to_its_result() {
     assert!(place(&format!(r#"data-incident="{id}""#)) < place(r#"id="state""#), "{workload}");
 
     let again = env.post("cat", "scale deploy/checkout +1").await;
-    assert!(again.is_some_and(|answer| answer.contains("already requested")));
+    let again = again.expect("a private answer");
+    assert!(again.contains("already requested") && again.contains("you can approve it"), "{again}");
     assert_eq!(env.records("ask.rejected").await.len(), 1);
     assert_eq!(env.records("request.submitted").await.len(), 1);
 

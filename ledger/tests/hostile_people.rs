@@ -33,10 +33,10 @@ async fn a_session_ends_with_its_time_or_with_any_sign_out_of_its_person_and_can
     query.execute(&pool).await.unwrap();
     assert_eq!(ledger.session("forged", at(1)).await.unwrap(), None);
     assert!(ledger.session_groups(&actor("bob"), at(1)).await.unwrap().is_empty());
-    ledger.end_session("cookie", &[actor("ann")], at(60)).await.unwrap();
-    let is_ended = async |name, second| ledger.is_ended("other", &actor(name), at(second)).await.unwrap();
-    assert!(is_ended("ann", 59).await, "her cookie in another browser");
-    assert!(!is_ended("ann", 61).await && !is_ended("bob", 59).await);
+    let is_ended = async |id| ledger.is_ended(id, &actor("ann"), at(60)).await.unwrap();
+    assert!(!is_ended("browser").await && is_ended("without a row").await);
+    ledger.end_session("cookie", &[actor("ann")]).await.unwrap();
+    assert!(is_ended("browser").await, "her cookie in another browser");
     assert_eq!(ledger.session("terminal", at(1)).await.unwrap(), None);
     assert!(ledger.session_groups(&actor("ann"), at(1)).await.unwrap().is_empty());
     for (id, expires, ends) in [("late terminal", 60, true), ("from a slow replica", 30, false)] {

@@ -241,11 +241,9 @@ async fn only_old_and_finished_chat_data_is_deleted() {
     };
     ledger.keep_picture(&picture, NOW).await.unwrap();
     assert_eq!(ledger.picture(picture.id).await.unwrap().as_ref(), Some(&picture));
-    ledger.end_session("5e5510", &[actor("ann")], at(1)).await.unwrap();
-    assert!(
-        ledger.is_ended("5e5510", &actor("ann"), at(1)).await.unwrap()
-            && !ledger.is_ended("another", &actor("ann"), at(1)).await.unwrap()
-    );
+    let session = ledger::Session { actor: actor("ann"), groups: Vec::new(), expires: at(1), token: None };
+    ledger.begin_session("5e5510", &session).await.unwrap();
+    ledger.end_session("5e5510", &[]).await.unwrap();
 
     // Ids and deliveries use the real clock. Requests and messages use the test's clock. Use a time
     // after both.
@@ -273,7 +271,8 @@ async fn only_old_and_finished_chat_data_is_deleted() {
     );
     assert_eq!(ledger.room(&console, &actor("ann"), None, 9).await.unwrap().len(), 1);
     assert_eq!(ledger.picture(picture.id).await.unwrap(), None);
-    assert!(!ledger.is_ended("5e5510", &actor("ann"), at(1)).await.unwrap());
+    ledger.begin_session("5e5510", &session).await.unwrap();
+    assert!(!ledger.is_ended("5e5510", &actor("ann"), at(1)).await.unwrap(), "the sign-out is deleted");
     for table in ["entry", "seal", "request", "vote", "run", "step", "identity", "link_offer"] {
         let query = sqlx::AssertSqlSafe(format!("delete from {table}"));
         let refused = sqlx::query(query).execute(&sql).await.unwrap_err();

@@ -23,8 +23,9 @@ const DEFINITION: Definition = Definition {
         "A program that the configuration allows, with its arguments, in quotes: \"df -h /data\"",
     )],
     example: "run-on node/pool=gpu \"df -h /data\" -c prod-eu",
-    // Plans have a high risk, because Petrel does not know what the program does.
-    // The definition says medium, so that rules need no `verify`. The program reports its success.
+    // Medium here, so that healing rules can use this action without `verify`: the program reports
+    // its own success. Each plan still has a high risk, because Petrel does not know what the
+    // program does.
     risk: Risk::Medium,
     rights: &[(&[Get, List], &[NODES])],
 };

@@ -69,7 +69,13 @@ fn wanted(replicas: &Value, now: u32, min: Option<u64>, max: Option<u64>) -> Res
     if (wanted - i64::from(now)).signum() != change.signum() {
         return Ok(now);
     }
-    u32::try_from(wanted).map_err(|_| format!("it has only {now} replicas, so it cannot change by {change}"))
+    u32::try_from(wanted)
+        .map_err(|_| format!("it has only {}, so it cannot change by {change}", replica_count(now)))
+}
+
+/// Returns `1 replica` or `6 replicas`.
+fn replica_count(count: u32) -> String {
+    if count == 1 { "1 replica".into() } else { format!("{count} replicas") }
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
@@ -82,7 +88,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         let temporary = super::temporary::in_effect(&context).await?;
         let scaled = temporary.iter().find(|other| other.plan.action == DEFINITION.name);
         let until = scaled.map(|other| format!(", but only until request {} ends", other.id.short()));
-        let why = format!("{} has {now} replicas{}", subject.words(), until.unwrap_or_default());
+        let why = format!("{} has {}{}", subject.words(), replica_count(now), until.unwrap_or_default());
         return Err(PlanError::Nothing(why));
     }
     let change = json!({"spec": {"replicas": wanted}});
@@ -93,9 +99,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     if wanted > 0 {
         conditions.push(Condition::NotCrashLooping { object: subject.reference.clone() });
     }
-    let replicas = if wanted == 1 { "replica" } else { "replicas" };
     let draft = Draft {
-        summary: format!("scale {} from {now} to {wanted} {replicas}", subject.words()),
+        summary: format!("scale {} from {now} to {}", subject.words(), replica_count(wanted)),
         about_replicas: true,
         risk,
         within_s: subject.rollout_within_s(wanted.abs_diff(now)),

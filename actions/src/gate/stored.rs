@@ -76,7 +76,7 @@ pub fn may_read(
 }
 
 pub fn readable(policy: &Policy, asked: &RequestFacts<'_>, access: &Access) -> Result<(), String> {
-    policy.unreadable(asked, access).map_or(Ok(()), |(_, reason)| Err(reason))
+    policy.unreadable(asked, access).map_or(Ok(()), |refusal| Err(refusal.reason))
 }
 
 /// Returns the requester with the groups of the current policy, and those that the identity

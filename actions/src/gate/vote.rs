@@ -1,12 +1,13 @@
 //! Votes on requests, clicked or typed.
 
 use super::{Gate, start, stranger, too_long};
+use crate::policy::Who;
 use crate::secret::hide_typed;
 use crate::{identity, trace};
 use jiff::Timestamp;
 use ledger::{
-    Actor, Asks, ConcurrencyLimit, Decided, Decision, Digest, LedgerError, LimitReached, Refusal, RequestId,
-    RequestState, RequestView, Run, RunChoice, Start, Verdict, Vote, Voted,
+    Actor, Asks, ConcurrencyLimit, Decided, Decision, Digest, LedgerError, LimitReached, Refusal, Request,
+    RequestId, RequestState, RequestView, Run, RunChoice, Start, Verdict, Vote, Voted,
 };
 use serde_json::json;
 use tracing::{Instrument, debug_span};
@@ -62,6 +63,19 @@ impl Gate {
             Decided::Accepted(_) => {}
         }
         Ok(outcome)
+    }
+
+    /// Returns true if `who` may approve a waiting request, and has not voted on it yet.
+    /// Approvers may always read the request.
+    pub async fn may_approve(&self, who: &Who, request: &Request) -> Result<bool, LedgerError> {
+        let Decision::Needs { quorum, .. } = &request.decision else { return Ok(false) };
+        let ask = &request.ask;
+        let is_own = who.person == ask.person || ask.started_by() == Some(who.person.0.as_str());
+        if is_own || self.policy.current().may_vote(who, &ask.person, quorum).is_err() {
+            return Ok(false);
+        }
+        let view = self.ledger.view(request.id).await?;
+        Ok(view.is_some_and(|view| view.votes.iter().all(|vote| vote.person != who.person)))
     }
 
     async fn try_vote(&self, ballot: &Ballot, now: Timestamp) -> Result<Decided, LedgerError> {

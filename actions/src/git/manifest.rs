@@ -293,7 +293,8 @@ fn in_values(document: &YamlNode, path: &str, change: &ManifestChange) -> Result
     match tag {
         Some(tag) if is_same && (old_tag == Some(text) || tag == text) => Ok(place(field, tag)),
         _ => Err(format!(
-            "set the image {new} in the Helm values by hand: {path} has another image or only a tag"
+            "cannot update {path} safely: it does not match the current image, or changing the tag is not \
+             enough; set the image {new} in the Helm values by hand"
         )),
     }
 }

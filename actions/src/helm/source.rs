@@ -181,8 +181,9 @@ impl RegistryClient {
             let newest: Vec<&str> = versions.iter().take(NAMED).map(|known| known.version.as_str()).collect();
             return Err(format!("choose a version with --version: {}", newest.join(", ")));
         };
-        let path = found.urls.first().ok_or("index.yaml has no address for it")?;
-        let (address, is_inside) = address(url, path).ok_or("index.yaml has a wrong address for it")?;
+        let path = found.urls.first().ok_or("index.yaml has no address for this chart version")?;
+        let (address, is_inside) =
+            address(url, path).ok_or("index.yaml has a wrong address for this chart version")?;
         if !is_inside {
             // The chart is on another host, which must get neither the login nor the token.
             (self.login, self.token) = (None, None);

@@ -10,6 +10,13 @@ use jiff::Timestamp;
 use ledger::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// A rule's refusal of a query or an incident action.
+pub(crate) struct RuleRefusal {
+    /// The name of the rule.
+    pub rule: String,
+    pub reason: String,
+}
+
 impl Policy {
     /// Checks whether a person may run a query. The first matching rule for `"query"` decides.
     /// If no rule matches, everybody in the policy file may run it.
@@ -80,7 +87,7 @@ impl Policy {
         now: Timestamp,
     ) -> Result<(), Refusal> {
         match self.refusal(word, who, access, labels, now) {
-            Some((_, reason)) => Err(Refusal::Policy { reason }),
+            Some(RuleRefusal { reason, .. }) => Err(Refusal::Policy { reason }),
             None => Ok(()),
         }
     }
@@ -93,7 +100,7 @@ impl Policy {
         access: &Access,
         labels: &BTreeMap<String, String>,
         now: Timestamp,
-    ) -> Option<(String, String)> {
+    ) -> Option<RuleRefusal> {
         if !self.rules.iter().any(|rule| rule.actions.contains(word)) {
             return None;
         }
@@ -121,7 +128,7 @@ impl Policy {
                     }
                     _ => "",
                 };
-                Some((name.clone(), reason + way_out))
+                Some(RuleRefusal { rule: name.clone(), reason: reason + way_out })
             }
             _ => None,
         }

@@ -6,6 +6,7 @@
 //! - A rule that allows does not match.
 //! - A rule that asks for approval or a reason applies in addition to the first matching rule.
 
+use super::access::RuleRefusal;
 use super::compiled::{Policy, is_internal};
 use super::evaluate::Evaluation;
 use super::freeze::InForce;
@@ -51,7 +52,7 @@ impl Policy {
         if !is_blocked || ask.line.is_empty() || ask.break_glass || asked.is_planned() || is_automatic {
             return;
         }
-        let why = if has_why(ask) { ask.why.clone() } else { Some("emergency".to_string()) };
+        let why = if has_why_in_words(ask) { ask.why.clone() } else { Some("emergency".to_string()) };
         let urgent = Ask { break_glass: true, why, ..ask.clone() };
         let asked = RequestFacts { ask: &urgent, ..asked };
         let answer = match plan {
@@ -59,15 +60,7 @@ impl Policy {
             None => self.judge(&asked, None, &mut self.evaluation(&asked, None)),
         };
         if !matches!(answer, Decision::Refuse { .. }) {
-            // Repeat the command, because a person who clicked a button has not seen it.
-            let line = ask.line.lines().next().unwrap_or_default();
-            let add_why = if line.contains("--why") { "" } else { " --why \"...\"" };
-            // A person who copies a masked command would write the placeholder to the cluster.
-            let how = match line.contains(crate::secret::HIDDEN) {
-                true => format!("put `{BREAK_GLASS}` before your command, and give a reason with `--why`"),
-                false => format!("type `{BREAK_GLASS} {line}{add_why}`"),
-            };
-            *reason = format!("{reason} If it cannot wait, {how}.");
+            *reason = format!("{reason} If it cannot wait, {}.", how_to_break_glass(ask));
         }
     }
 
@@ -169,13 +162,13 @@ impl Policy {
         evaluation: &mut Evaluation<'_>,
     ) -> Option<Decision> {
         let target = Access::describe(&asked.ask.target);
-        if let Some((rule, reason)) = self.unreadable(asked, &target) {
+        if let Some(RuleRefusal { rule, reason }) = self.unreadable(asked, &target) {
             evaluation.note(format!("rule \"{rule}\": refuses describe, which is needed to see the plan"));
             return Some(Decision::Refuse { rule, reason });
         }
-        if asked.ask.break_glass && !has_why(asked.ask) {
+        if asked.ask.break_glass && !has_why_in_words(asked.ask) {
             evaluation.note("break-glass always needs a reason".to_string());
-            let reason = "Break-glass requests need a reason: add --why \"...\".".to_string();
+            let reason = "Break-glass requests need a reason in words: add --why \"...\".".to_string();
             return Some(Decision::Refuse { rule: BREAK_GLASS.to_string(), reason });
         }
         // For a request that starts later, a freeze is only a warning: it may end before the start.
@@ -192,13 +185,14 @@ impl Policy {
     /// Returns the rule and the reason if the requester may not run a query on some objects.
     /// The plan, its diff and planning errors would reveal these objects (G13).
     /// Returns `None` for Petrel's own requests, because no person reads the answers.
-    pub(crate) fn unreadable(&self, asked: &RequestFacts<'_>, access: &Access) -> Option<(String, String)> {
+    pub(crate) fn unreadable(&self, asked: &RequestFacts<'_>, access: &Access) -> Option<RuleRefusal> {
         let RequestFacts { who, ask, cluster_labels, now, .. } = asked;
         if is_internal(&ask.actor) {
             return None;
         }
-        let (rule, reason) = self.refusal(QUERY, who, access, cluster_labels, *now)?;
-        Some((rule, format!("To change this object, you need permission to describe it. {reason}")))
+        let RuleRefusal { rule, reason } = self.refusal(QUERY, who, access, cluster_labels, *now)?;
+        let reason = format!("To change this object, you need permission to describe it. {reason}");
+        Some(RuleRefusal { rule, reason })
     }
 
     fn frozen(&self, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Option<InForce<'_>> {
@@ -479,6 +473,33 @@ pub(crate) fn is_freeze_rule(rule: &str) -> bool {
 
 fn has_why(ask: &Ask) -> bool {
     ask.why.as_ref().is_some_and(|why| !why.trim().is_empty())
+}
+
+/// Returns true if the reason has a letter or a digit, unlike the placeholder `...`.
+fn has_why_in_words(ask: &Ask) -> bool {
+    ask.why.as_ref().is_some_and(|why| why.contains(char::is_alphanumeric))
+}
+
+/// Says how to repeat a request with break-glass. A person who clicked a button has not seen the
+/// command, so the text quotes it, but only if a copy makes the same change.
+fn how_to_break_glass(ask: &Ask) -> String {
+    let line = &ask.line;
+    let takes_file =
+        crate::catalogue::action(&ask.action).is_some_and(|one| one.definition().file().is_some());
+    let has_option = line.contains("--why");
+    // After `--`, an added `--why` would be an argument of the change.
+    let ends_options = line.split_whitespace().any(|word| word.trim_matches(['"', '\'']) == "--");
+    let is_simple = !takes_file
+        && !ends_options
+        && !line.contains(['`', '\n'])
+        && !line.contains(crate::secret::HIDDEN)
+        && (!has_option || has_why_in_words(ask));
+    if is_simple {
+        let add_why = if has_option { "" } else { " --why \"...\"" };
+        return format!("type `{BREAK_GLASS} {line}{add_why}`");
+    }
+    let file = if takes_file { ", with the same file if it had one" } else { "" };
+    format!("put `{BREAK_GLASS}` before your command{file}, and give a reason with `--why`")
 }
 
 fn too_many(name: &str, each: Share, limit: Limit, have: u32, who: &Who, ask: &Ask) -> String {

@@ -1,7 +1,7 @@
 //! Plans the runbook steps that have the form of calls.
 //! The calls are `create`, `delete`, `exec`, `http`, `script`, `notify`, and all catalogue actions.
 
-use super::plan::{ExpectedObject, Planner, present};
+use super::plan::{ExpectedObject, Planner, require_value};
 use super::planned::{PlannedStep, Undo};
 use super::scope::Binding;
 use super::secret::MaskedValue;
@@ -83,7 +83,7 @@ impl Planner<'_> {
             ("script", [(None, command)]) => self.script(command, binds).await.map(|one| vec![one]),
             ("notify", [(None, Formula::Value(Value::String(room))), (None, text)]) => {
                 let shown = self.scope.fold_to_show(text).await?;
-                let text = present(shown, text)?;
+                let text = require_value(shown, text)?;
                 let diff = format!("+{}\n", to_approve(&readable(&text)));
                 Ok(vec![PlannedStep { diff, ..PlannedStep::new(Step::Notify { room: room.clone(), text }) }])
             }

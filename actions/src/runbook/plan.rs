@@ -35,6 +35,32 @@ pub struct ExpectedObject {
     pub changes: Vec<FieldChange>,
 }
 
+impl ExpectedObject {
+    /// Sets the fields of the expected object, and returns the changes.
+    fn apply(&mut self, assignments: Vec<Assignment<'_>>) -> Result<Vec<FieldChange>> {
+        let mut changes = Vec::new();
+        for Assignment { path, keys, new } in assignments {
+            let change = FieldChange::apply(&mut self.now, &keys, new);
+            let mut change = change.map_err(|why| PlanError::Invalid(format!("{path}: {why}")))?;
+            change.is_ours = self.is_new || self.changes.iter().any(|known| known.is_same_field(&change));
+            if !change.is_ours && change.old.as_ref().is_some_and(has_placeholder) {
+                return Err(PlanError::Invalid(format!("{path}: {RESERVED_KEY_ERROR}")));
+            }
+            self.changes.push(change.clone());
+            changes.push(change);
+        }
+        Ok(changes)
+    }
+}
+
+/// One field of a `set` step, and its new value.
+struct Assignment<'a> {
+    /// The path as the runbook writes it, for error messages.
+    path: &'a Formula,
+    keys: Vec<Value>,
+    new: Value,
+}
+
 pub struct Planner<'a> {
     pub runbook: &'a Runbook,
     pub scope: VariableScope<'a>,
@@ -209,7 +235,7 @@ impl Planner<'_> {
                         let show = match show {
                             Some(formula) => {
                                 let folded = self.scope.fold_to_show(formula).await?;
-                                present(folded, formula)?
+                                require_value(folded, formula)?
                             }
                             None => Value::Null,
                         };
@@ -341,17 +367,7 @@ impl Planner<'_> {
     async fn set(&mut self, fields: &[(Formula, Formula)]) -> Result<Vec<PlannedStep>> {
         let Some((first, _)) = fields.first() else { return Ok(Vec::new()) };
         let (value, object) = self.scope.object(split_path(first).0).await?;
-        let mut wanted = Vec::new();
-        for (path, new) in fields {
-            let mut keys = Vec::new();
-            for key in split_path(path).1 {
-                keys.push(self.scope.value(key).await?);
-            }
-            if keys.is_empty() {
-                return Err(PlanError::Invalid(format!("{path} is not a field")));
-            }
-            wanted.push((path, keys, self.body(new).await?));
-        }
+        let assignments = self.assignments(fields).await?;
         let named = ObjectRef { uid: None, ..object.clone() };
         // Accept a missing object after a wait, because it may exist by then.
         if value.is_null() && self.can_dry_run && !self.drafts.contains_key(&named) {
@@ -366,17 +382,7 @@ impl Planner<'_> {
         // Check for losses only in StatefulSets and Nodes.
         // If a runbook sets the reclaim policy of a volume, the deletion of the volume is intended.
         let before = matches!(object.kind.as_str(), "StatefulSet" | "Node").then(|| draft.now.clone());
-        let mut changes = Vec::new();
-        for (path, keys, new) in wanted {
-            let change = FieldChange::apply(&mut draft.now, &keys, new);
-            let mut change = change.map_err(|why| PlanError::Invalid(format!("{path}: {why}")))?;
-            change.is_ours = draft.is_new || draft.changes.iter().any(|known| known.is_same_field(&change));
-            if !change.is_ours && change.old.as_ref().is_some_and(has_placeholder) {
-                return Err(PlanError::Invalid(format!("{path}: {RESERVED_KEY_ERROR}")));
-            }
-            draft.changes.push(change.clone());
-            changes.push(change);
-        }
+        let changes = draft.apply(assignments)?;
         let (is_new, seen) = (draft.is_new, draft.now.clone());
         let is_undo = false;
         let steps = change::steps(&object, &changes.iter().collect::<Vec<_>>(), is_undo);
@@ -387,14 +393,8 @@ impl Planner<'_> {
                 loss::warn(&object, before, &seen, &mut self.blast);
             }
         }
-        for step in &steps {
-            if let Step::Patch { object, kind, body } = step
-                && can_dry_run
-                && !has_placeholder(body)
-            {
-                let dry_run = true;
-                self.scope.context.cluster.patch(object, *kind, body, dry_run).await?;
-            }
+        if can_dry_run {
+            self.dry_run_patches(&steps).await?;
         }
         let mut planned: Vec<PlannedStep> = steps.into_iter().map(PlannedStep::new).collect();
         // Show the diff only at the first step. The other steps change the object's subresources.
@@ -406,6 +406,35 @@ impl Planner<'_> {
         Ok(planned)
     }
 
+    /// Evaluates the paths and the values of a `set` step.
+    async fn assignments<'f>(&mut self, fields: &'f [(Formula, Formula)]) -> Result<Vec<Assignment<'f>>> {
+        let mut assignments = Vec::new();
+        for (path, new) in fields {
+            let mut keys = Vec::new();
+            for key in split_path(path).1 {
+                keys.push(self.scope.value(key).await?);
+            }
+            if keys.is_empty() {
+                return Err(PlanError::Invalid(format!("{path} is not a field")));
+            }
+            assignments.push(Assignment { path, keys, new: self.body(new).await? });
+        }
+        Ok(assignments)
+    }
+
+    /// Lets the API server test the patches whose values are all known.
+    async fn dry_run_patches(&self, steps: &[Step]) -> Result<()> {
+        for step in steps {
+            if let Step::Patch { object, kind, body } = step
+                && !has_placeholder(body)
+            {
+                let dry_run = true;
+                self.scope.context.cluster.patch(object, *kind, body, dry_run).await?;
+            }
+        }
+        Ok(())
+    }
+
     async fn fold(&mut self, formula: &Option<Formula>) -> Result<Option<Formula>> {
         match formula {
             Some(formula) => self.scope.fold(formula).await.map(Some),
@@ -415,7 +444,7 @@ impl Planner<'_> {
 
     /// Returns the value of a formula for a step. Values from the live state become placeholders.
     pub async fn body(&mut self, formula: &Formula) -> Result<Value> {
-        present(self.scope.fold(formula).await?, formula)
+        require_value(self.scope.fold(formula).await?, formula)
     }
 
     pub async fn seconds(&mut self, time: &Formula) -> Result<u32> {
@@ -445,7 +474,7 @@ const RESERVED_KEY_ERROR: &str = "a value contains the key '$', which runbooks c
 
 /// Converts an evaluated formula to a value for a step. Fails if the value is missing.
 /// Only a literal `null` may become null, because null in a patch deletes the field.
-pub fn present(folded: Formula, formula: &Formula) -> Result<Value> {
+pub fn require_value(folded: Formula, formula: &Formula) -> Result<Value> {
     if folded == Formula::Value(Value::Null) && folded != *formula {
         return Err(PlanError::Invalid(format!("{formula} is missing")));
     }

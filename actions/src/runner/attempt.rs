@@ -18,10 +18,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Maximum number of attempts. If more are needed, the run probably crashes its workers.
-const ATTEMPTS: u32 = 30;
+const MAX_ATTEMPTS: u32 = 30;
 /// Maximum number of attempts by replicas that do not know the cluster of a run.
 /// Until then, another replica can continue the run, because its configuration may be newer.
-const ATTEMPTS_WITHOUT_CLUSTER: u32 = 8;
+const MAX_ATTEMPTS_WITHOUT_CLUSTER: u32 = 8;
 /// Maximum time to wait for a cluster that does not respond.
 /// After that time, the run ends, so that the requester learns about the problem.
 const LONGEST_PATIENCE: Duration = Duration::from_secs(300);
@@ -90,9 +90,9 @@ pub(super) enum ObjectState {
 /// Executes all remaining phases of a run, and stores its result.
 pub(super) async fn execute(runner: &Runner, hold: &RunLease, claim: &Claim) -> Exit {
     let ended = match runner.clusters.get(&claim.plan.target.cluster) {
-        _ if claim.run.attempt > ATTEMPTS => {
+        _ if claim.run.attempt > MAX_ATTEMPTS => {
             let why = match catalogue::action(&claim.plan.action) {
-                Some(_) => format!("{ATTEMPTS} attempts at this run did not finish"),
+                Some(_) => format!("{MAX_ATTEMPTS} attempts at this run did not finish"),
                 None => format!("no replica of Petrel knows the action {}", claim.plan.action),
             };
             never_continued(claim, &why, "Petrel's log has the reason. Check the target by hand.")
@@ -107,7 +107,7 @@ pub(super) async fn execute(runner: &Runner, hold: &RunLease, claim: &Claim) -> 
                 Err(exit) => return exit,
             }
         }
-        Err(error) if claim.run.attempt <= ATTEMPTS_WITHOUT_CLUSTER => {
+        Err(error) if claim.run.attempt <= MAX_ATTEMPTS_WITHOUT_CLUSTER => {
             tracing::warn!(%error, "leaving the run to a replica that knows its cluster");
             return Exit::Left;
         }
@@ -207,8 +207,8 @@ impl<'a> Attempt<'a> {
                     return Ok(Exit::Ended(Ended::Failed(messages::reverted(tool))));
                 }
                 VerifyOutcome::Reverted(tool) => messages::reverted(tool),
-                // These changes are undone even if somebody cancels the run.
-                VerifyOutcome::Cancelled(by) if self.is_temporary() || self.plan().fault().is_some() => {
+                // The fault of a drill is undone even if somebody cancels the run.
+                VerifyOutcome::Cancelled(by) if self.plan().fault().is_some() => {
                     let by = self.name_of(&by).await;
                     format!("cancelled by {by}")
                 }

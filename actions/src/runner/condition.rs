@@ -219,7 +219,9 @@ fn replicas(seen: &Value, count: i64) -> Holding {
     if ready == count && all == count {
         Holds
     } else if all > count {
-        Waiting(format!("{} pods must still terminate", all - count))
+        let extra = all - count;
+        let pods = if extra == 1 { "pod" } else { "pods" };
+        Waiting(format!("{extra} {pods} must still terminate"))
     } else {
         Waiting(format!("{ready} of {count} pods ready"))
     }

@@ -164,6 +164,12 @@ fn the_number_of_replicas_must_be_exact_and_all_ready() {
         ),
         (
             2,
+            6,
+            json!({"observedGeneration": 2, "replicas": 7, "readyReplicas": 7}),
+            waiting("1 pod must still terminate"),
+        ),
+        (
+            2,
             4,
             json!({"observedGeneration": 2}),
             Fails("someone or something else has scaled the workload to 4 replicas instead of 6".into()),

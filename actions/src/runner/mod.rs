@@ -29,6 +29,7 @@ mod rollout;
 mod setting;
 mod step;
 mod stop;
+mod supersede;
 mod suspend;
 mod undo;
 mod verify;

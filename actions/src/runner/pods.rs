@@ -117,10 +117,11 @@ fn trouble(status: &Value) -> Option<&str> {
 
 fn detail(status: &Value, restarts: i64) -> String {
     let exit = status.pointer("/lastState/terminated/exitCode").and_then(Value::as_i64);
+    let noun = if restarts == 1 { "restart" } else { "restarts" };
     match (restarts, exit) {
         (0, _) => String::new(),
-        (_, Some(code)) => format!(" ({restarts} restarts, last exit code {code})"),
-        (_, None) => format!(" ({restarts} restarts)"),
+        (_, Some(code)) => format!(" ({restarts} {noun}, last exit code {code})"),
+        (_, None) => format!(" ({restarts} {noun})"),
     }
 }
 
@@ -228,6 +229,7 @@ mod tests {
         let sick = pod("p", "rs", "h", "t", waiting("CrashLoopBackOff"), 2);
         let found = not_crash_looping(&[&sick], &mut Sightings::new(), Duration::ZERO);
         assert_eq!(found, Holding::Fails("container app of pod p: CrashLoopBackOff (2 restarts)".into()));
+        assert_eq!(detail(&Value::Null, 1), " (1 restart)");
     }
 
     #[test]

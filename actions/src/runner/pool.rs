@@ -109,6 +109,11 @@ impl Runner {
                 exit = Box::pin(execute(&self, &hold, &claim)) => exit,
             };
             let duration_ms = asked.elapsed().as_millis() as u64;
+            if matches!(exit, Exit::Ended(ledger::Ended::Succeeded))
+                && let Err(error) = Box::pin(super::supersede::cancel_same(&self.ledger, request)).await
+            {
+                tracing::warn!(%error, "cannot cancel waiting requests for the same change");
+            }
             match exit {
                 Exit::Ended(ended) => tracing::info!(duration_ms, ?ended, "the run ended"),
                 Exit::Postponed => tracing::info!(duration_ms, "the run waits"),

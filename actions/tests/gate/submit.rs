@@ -37,6 +37,27 @@ async fn a_request_that_needs_votes_expires_after_the_time_in_its_rule() {
 }
 
 #[tokio::test]
+async fn a_person_who_can_approve_the_same_change_makes_no_second_request() {
+    let one = r#"
+[[rule]]
+name = "developers need one"
+action = "scale"
+when = '"developers" in actor.groups'
+decide = "approve"
+from = ["sre"]
+"#;
+    let env = Environment::new("same_change", &format!("{one}{RULES}")).await;
+    let first = env.awaiting().await;
+    for (actor, can_approve) in [("console:ann", true), ("console:eve", false)] {
+        let place = Some(ledger::Place("console:ops".into()));
+        let typed = Ask { place, ..ask(actor, "scale", "checkout", json!({ "replicas": 5 })) };
+        let submitted = env.gate.submit(typed, &Related::Line(RequestId::new()), env.now).await.unwrap();
+        let Submitted::Request { request, .. } = submitted else { panic!("{submitted:?}") };
+        assert_eq!((request.id == first.id, request.state), (can_approve, RequestState::Awaiting), "{actor}");
+    }
+}
+
+#[tokio::test]
 async fn a_request_that_is_refused_because_of_its_plan_is_stored_with_the_reason() {
     let small =
         "\n[[rule]]\nname = \"small ones\"\naction = \"pause\"\nwhen = 'plan.of < 3'\ndecide = \"allow\"";

@@ -90,7 +90,7 @@ async fn a_freeze_for_a_group_of_the_identity_provider_holds_after_the_session_h
     let session = Session { actor: scale.actor.clone(), groups, expires: later(60), token: None };
     env.ledger.begin_session("joe", &session).await.unwrap();
     let request = env.request(scale).await;
-    env.ledger.end_session("joe", &[], session.expires).await.unwrap();
+    env.ledger.end_session("joe", &[]).await.unwrap();
     for voter in ["console:ann", "console:bob"] {
         env.click_after(&request, voter, 15 * 60).await.unwrap();
     }

@@ -59,6 +59,7 @@ fn the_example_policy_decides_as_its_rule_names_say() {
         ),
         (Case::new("console:ann", "restart").production().break_glass(), "refuse by break-glass"),
         (Case::new("console:ann", "restart").production().break_glass().why("  "), "refuse by break-glass"),
+        (Case::new("console:ann", "restart").production().break_glass().why("..."), "refuse by break-glass"),
         (
             Case::new("console:ann", "restart").production().break_glass().why("outage").at(friday_night),
             "allow by people on call can use break-glass",
@@ -354,7 +355,7 @@ fn a_refusal_names_break_glass_only_if_the_policy_accepts_it() {
         [[rule]]
         name = "on call"
         action = "break-glass"
-        when = '"oncall" in actor.groups && action == "restart"'
+        when = '"oncall" in actor.groups && action != "scale"'
         decide = "allow"
         "#,
     );
@@ -375,6 +376,16 @@ fn a_refusal_names_break_glass_only_if_the_policy_accepts_it() {
             let command = "type `break-glass restart deploy/checkout --why \"...\"`.";
             assert_eq!(reason.ends_with(command), is_named, "{reason}");
         }
+    }
+    // A copy of these commands would make another change, or have no reason.
+    for (action, rest) in
+        [("apply", ""), ("restart", "-- x"), ("restart", "--ticket `a`"), ("restart", "--why .")]
+    {
+        let mut case = Case::new("console:ann", action);
+        case.ask.line = format!("{action} deploy/checkout {rest}");
+        let Decision::Refuse { reason, .. } = case.explained(&policy).decision else { panic!("{rest}") };
+        assert!(reason.contains("put `break-glass` before") && !reason.contains("deploy/"), "{reason}");
+        assert_eq!(reason.contains("the same file"), action == "apply", "{reason}");
     }
 }
 

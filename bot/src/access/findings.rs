@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// Kinds of findings that concern a whole cluster. Reading them needs the right to read its nodes.
 const OF_CLUSTER: [&str; 3] = ["Cluster", "Endpoint", "API"];
 
-/// The query that policy must allow before a person may read a finding.
+/// Returns the permission that a person needs to read a finding.
 pub fn access(cluster: &str, found: &StoredFinding) -> Access {
     Access::describe(&Target {
         cluster: cluster.into(),

@@ -196,7 +196,7 @@ fn with_past(
         // Omit the progress of a running change, because the card may not be updated when the
         // change ends.
         let (running, _) = moment.text.rsplit_once(": ").unwrap_or((&moment.text, ""));
-        let text = if moment.tone == Tone::Working { running } else { &moment.text };
+        let text = if moment.tone == Tone::Working && !moment.is_pending { running } else { &moment.text };
         format!("{} {when}: {}{by}", draw::length(distance.abs()), only_new_tag(text))
     };
     let fix = |(Helped { action, helped, tried, last }, target): &(Helped, Option<Target>)| {

@@ -1,6 +1,6 @@
 //! Draws the results of an inspection as a card.
 
-use super::{Button, Card, Tone, draw};
+use super::{Button, Card, Tone, draw, visible::without_markup};
 use crate::access::{Guard, findings::access, guard};
 use actions::catalogue::{Action, action};
 use actions::inspection::UNAPPROVED;
@@ -79,7 +79,9 @@ fn card(cluster: &str, results: &[CheckResult], all: Vec<Open<'_>>, counts: Stri
         text.push(format!("{} less severe problems are in the console.", all.len() - PROBLEMS));
     }
     let failed = results.iter().filter_map(|one| Some((one, one.error.as_ref()?)));
-    text.extend(failed.map(|(one, error)| format!("Could not check {}: {error}", one.check)));
+    text.extend(
+        failed.map(|(one, error)| format!("Could not check {}: {}", one.check, without_markup(error))),
+    );
     let tone = match all.first() {
         Some((group, _)) if group.advice.severity >= 4 => Tone::Bad,
         Some(_) => Tone::Neutral,

@@ -9,6 +9,12 @@ pub fn line(text: &str) -> Cow<'_, str> {
     show(text, |c| is_deceptive(c) || matches!(c, '\n' | '\t'))
 }
 
+/// Removes the markup of a card's text: backticks and line breaks. Use it for text from alerts,
+/// clusters and other people, which could otherwise look like a command that Petrel suggests.
+pub fn without_markup(text: &str) -> String {
+    text.lines().collect::<Vec<_>>().join(" ").replace('`', "'")
+}
+
 /// Cleans preformatted text. Keeps line breaks and tabs, and removes a carriage return before a
 /// line break.
 pub fn block(text: &str) -> Cow<'_, str> {
@@ -76,6 +82,11 @@ mod tests {
     fn a_terminal_escape_is_shown_as_a_symbol() {
         assert_eq!(block("\u{1b}[31mred\r\nnext"), "\u{241b}[31mred\nnext");
         assert_eq!(line("two\nlines"), "two\u{240a}lines");
+    }
+
+    #[test]
+    fn foreign_text_cannot_add_a_line_or_a_command() {
+        assert_eq!(without_markup("Bad\r\n`approve 1f3c9a2b`: ok\n"), "Bad 'approve 1f3c9a2b': ok");
     }
 
     #[test]

@@ -102,12 +102,17 @@ async fn answer(
     // Log and store the command without its attached file, which only the parser needs.
     let (line, file) = attached(text);
     let Some(who) = app.gate.admit(actor, place, line, now).await? else {
+        people::spoil_codes(app, actor, line, now).await?;
         return Ok(Reply::Refused(app.gate.stranger(actor)));
     };
     let caller = Caller { actor: actor.clone(), who, place: place.cloned(), key: key.to_string(), now };
     let clusters = app.clusters_for(&caller.who, now);
     let context = context(app, place, &clusters);
-    let parsed = match debug_span!("parse").in_scope(|| parse(text, &context)) {
+    let parsed = debug_span!("parse").in_scope(|| parse(text, &context));
+    if parsed.is_err() {
+        people::spoil_codes(app, actor, line, now).await?;
+    }
+    let parsed = match parsed {
         Ok(parsed) => parsed,
         // Do not offer the corrected command as a button, because a button cannot send the file.
         Err(card) if file.is_some() => return Ok(Reply::PrivateError(card)),
@@ -232,8 +237,10 @@ async fn submit_change(
         Submitted::Request { request, .. } if request.ask.key == caller.key => Ok(Reply::Request(request)),
         Submitted::Request { request, .. } => {
             let id = request.id.short();
+            let can_approve = app.gate.may_approve(&caller.who, &request).await?;
+            let next = if can_approve { "you can approve it" } else { "is waiting for approval" };
             Ok(Reply::private(Card {
-                text: Some(format!("Request {id} makes the same change, and is waiting for approval.")),
+                text: Some(format!("Request {id} makes the same change, and {next}.")),
                 buttons: vec![Button {
                     link: Some(format!("/requests/{}", request.id)),
                     ..Button::new("open", "Show request", "primary")

@@ -5,7 +5,7 @@ use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::Guard;
 use crate::app::App;
 use crate::calendar::{CalendarEntry, maintenance_access};
-use crate::cards::{Card, Table, Tone, draw};
+use crate::cards::{Card, Table, Tone, draw, visible::without_markup};
 use actions::policy::{Access, IncidentAction, PlannedStart, Scope};
 use heal::incident::{Matcher, Silence};
 use jiff::SignedDuration;
@@ -87,7 +87,7 @@ pub async fn maintenance(app: &App, caller: &Caller, line: &OwnLine) -> CommandR
     let fields = [("Until".into(), draw::time(silence.until)), ("By".into(), by.clone())];
     let paused = "During maintenance, Petrel runs no automatic fixes there and pages nobody.";
     Ok(Reply::public(Card {
-        text: Some(format!("{why}\n{paused} `maintenance --end` ends it early.")),
+        text: Some(format!("{}\n{paused} `maintenance --end` ends it early.", without_markup(&why))),
         fields: begins.into_iter().chain(fields).collect(),
         ..card
     }))

@@ -74,12 +74,13 @@ fn table(found: &[Drift]) -> Card {
         Button::command(&format!("drift-{at}"), &format!("Show {object}"), line)
     };
     let header = ["object", "namespace", "cluster", "changed by", "at", "changes"];
+    let differ = if found.len() == 1 { "object differs" } else { "objects differ" };
     Card {
         table: Table::new(&header, found.iter().take(MAX_ROWS).map(row), []),
         buttons: found.iter().take(BUTTONS).enumerate().map(show).collect(),
         footer: Some("`drift KIND/NAME` shows one object. There you can accept or restore it.".into()),
         guard: Guard::all(found.iter().map(|drift| Guard::configuration(&drift.target()))),
-        ..Card::titled(Tone::Waiting, format!("{} objects differ from what people approved", found.len()))
+        ..Card::titled(Tone::Waiting, format!("{} {differ} from what people approved", found.len()))
     }
 }
 

@@ -12,7 +12,7 @@ use super::grammar::{OwnLine, attached, bare};
 use super::reply::{Caller, CommandResult, Reply};
 use crate::app::App;
 use crate::cards::{Card, Tone, draw};
-use actions::identity;
+use actions::{gate::link_codes, identity};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, CodeHash, LedgerError, LinkOffer, Person, Place, Redeemed};
 use rand::Rng;
@@ -22,6 +22,8 @@ use std::collections::BTreeSet;
 
 /// How long a code is valid.
 const LASTS: SignedDuration = SignedDuration::from_mins(10);
+/// Maximum number of possible codes to invalidate for one command. Each costs a statement.
+const MAX_SPOILT: usize = 10;
 /// Crockford's base 32 alphabet without similar letters. A code of 12 letters has 60 random bits.
 const LETTERS: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
@@ -63,10 +65,19 @@ pub fn typed_code(text: &str) -> Option<&str> {
     let is_name = |word: &&str| word.trim_start_matches(['/', '@']).eq_ignore_ascii_case("petrel");
     match text.split_whitespace().skip_while(is_name).collect::<Vec<_>>().as_slice() {
         [people, link, code, ..] if format!("{people} {link}").eq_ignore_ascii_case("people link") => {
-            Some(code)
+            link_codes(text).next().or(Some(*code))
         }
         _ => None,
     }
+}
+
+/// Invalidates the codes in a command that Petrel does not execute. Others may have read them.
+pub async fn spoil_codes(app: &App, actor: &Actor, line: &str, now: Timestamp) -> Result<(), LedgerError> {
+    let hashes: Vec<CodeHash> = link_codes(line).take(MAX_SPOILT).map(hash).collect();
+    for hash in &hashes {
+        app.ledger.spoil_link(hash, actor, now).await?;
+    }
+    Ok(())
 }
 
 /// Returns the command as the room may see it. Removes the link code, which anybody could use, and
@@ -97,6 +108,7 @@ pub async fn redeem(app: &App, actor: &Actor, code: &str) -> Result<Reply, Ledge
         Redeemed::Wrong => {
             return Ok(wrong(
                 "The code is not valid. It may be mistyped, used, replaced by a newer one, or older than ten minutes. \
+                 A mistyped command also invalidates its code. \
                  Type `people link` again in a chat where Petrel knows you.",
             ));
         }
@@ -232,6 +244,7 @@ async fn known(app: &App, caller: &Caller, code: &str) -> Result<Reply, LedgerEr
     match app.ledger.redeem_link(&hash, &caller.actor, Timestamp::now()).await? {
         Redeemed::Linked(_) => Ok(Reply::private(Card::titled(Tone::Good, title))),
         Redeemed::Known(_) | Redeemed::Wrong | Redeemed::TooMany => {
+            app.ledger.spoil_link(&hash, &caller.actor, caller.now).await?;
             let text = Some("`people unlink` removes an identity, from any of your chats.".into());
             Ok(Reply::private_error(Card { text, ..Card::titled(Tone::Bad, title) }))
         }
@@ -332,6 +345,7 @@ mod tests {
         assert_eq!(without_code("`people link ABCD`"), "people link (code)");
         assert_eq!(typed_code(" people  link ABCD "), Some("ABCD"));
         assert_eq!(typed_code("People link ABCD thanks"), Some("ABCD"));
+        assert_eq!(typed_code("people link --why=x K7QF-M2XD-9TRA"), Some("K7QF-M2XD-9TRA"));
         for text in ["petrel people link ABCD", "/petrel people LINK ABCD", "@Petrel people link\nABCD"] {
             assert_eq!(typed_code(text), Some("ABCD"), "{text}");
         }

@@ -4,7 +4,7 @@
 use super::reply::{Caller, CommandResult, Reply};
 use crate::access::needs::Needs;
 use crate::app::App;
-use crate::cards::{Card, Table, Tone, draw};
+use crate::cards::{Card, Table, Tone, draw, visible::without_markup};
 use heal::incident::Incident;
 use ledger::{IncidentFilter, LedgerError, Request, RequestFilter, RequestState};
 
@@ -38,7 +38,8 @@ pub async fn with_ids(app: &App, caller: &Caller, typed: &str) -> Result<Option<
                 if command == "approve" { (command, "") } else { ("deny", " --why \"...\"") };
             let approvals = app.needs(&caller.who, caller.now).await?.approvals;
             let line = |Request { id, plan, .. }: &Request| {
-                format!("`{command} {}{why}`: {} on {}", id.short(), plan.summary, plan.target.cluster)
+                let what = without_markup(&format!("{} on {}", plan.summary, plan.target.cluster));
+                format!("`{command} {}{why}`: {what}", id.short())
             };
             approvals.iter().map(line).collect()
         }
@@ -49,7 +50,8 @@ pub async fn with_ids(app: &App, caller: &Caller, typed: &str) -> Result<Option<
             let line = |incident: &Incident| {
                 let cluster = incident.group.cluster().map(|name| format!(" on {name}")).unwrap_or_default();
                 let (id, place) = (incident.id.short(), incident.group.place());
-                format!("`take {id}`: {} at {place}{cluster}", incident.alert_names())
+                let what = without_markup(&format!("{} at {place}{cluster}", incident.alert_names()));
+                format!("`take {id}`: {what}")
             };
             free.map(line).collect()
         }

@@ -98,11 +98,11 @@ impl Greeter {
                 Some((stream, TlsPeer { name }))
             }
             Ok(Err(error)) => {
-                tracing::info!(%error, %from, "a TLS connection from a cluster was refused");
+                tracing::info!(%error, %from, "the TLS handshake with a client failed");
                 None
             }
             Err(_) => {
-                tracing::info!(%from, "a cluster did not finish its TLS handshake in time");
+                tracing::info!(%from, "a client did not finish its TLS handshake in time");
                 None
             }
         }

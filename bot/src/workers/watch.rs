@@ -193,7 +193,7 @@ async fn check_proposal(
     }
     let due = due.filter(|due| watched.asked != Some(*due) && (due.is_last || !watched.has_exceeded_limit));
     if let Some(due) = due
-        && request_floor(app, request, due, watched, now).await?
+        && request_floor(app, request, due, watched, now).await? == Requested::Done
     {
         watched.asked = Some(due);
     }
@@ -267,7 +267,7 @@ async fn roll_back_if_over_limit(
     let seen = watched.seen;
     let Some(why) = seen.and_then(|seen| seen.outside(&app.config.watch)) else { return Ok(false) };
     let why = why.to_string();
-    if request_rollback(app, request, &why, now).await? {
+    if request_rollback(app, request, &why, now).await? == Requested::Done {
         watched.has_exceeded_limit = true;
         report(app, request, seen, true).await?;
         record(app, request, OUTSIDE, measured(seen, Some(&why)), now).await?;
@@ -384,6 +384,15 @@ enum SubmitOutcome {
     Nothing,
 }
 
+/// The result of requesting a floor or a rollback.
+#[derive(PartialEq, Eq)]
+enum Requested {
+    /// The request exists, or Petrel has reported its refusal.
+    Done,
+    /// The next check must try again.
+    Retry,
+}
+
 /// Makes a request in the name of the forecast, once for each key.
 async fn ask(
     app: &App,
@@ -431,14 +440,13 @@ fn line(request: &Request, command: &str) -> String {
 }
 
 /// Requests the floor that is due, and adds the request to `watched.open` unless it gets a card.
-/// Returns `false` if the caller must try again.
 async fn request_floor(
     app: &App,
     request: &Request,
     due: Due,
     watched: &mut WatchedProposal,
     now: Timestamp,
-) -> Result<bool, LedgerError> {
+) -> Result<Requested, LedgerError> {
     let key = format!("floor/{}/{}", request.id, due.index);
     let why = format!("step {} of the schedule of {}", due.index + 1, request.id.short());
     let earlier = watched.unplanned.take().filter(|(floor, _)| *floor == due);
@@ -460,11 +468,11 @@ async fn request_floor(
                 let why = format!("Petrel cannot plan the change: {}.", why.trim_end_matches('.'));
                 report_failed_floor(app, request, due, &why).await?;
             }
-            return Ok(false);
+            return Ok(Requested::Retry);
         }
-        SubmitOutcome::Nothing => return Ok(false),
+        SubmitOutcome::Nothing => return Ok(Requested::Retry),
     }
-    Ok(true)
+    Ok(Requested::Done)
 }
 
 /// Removes the requests that have ended from `open`, and reports those that did not succeed.
@@ -503,13 +511,13 @@ async fn report_failed_floor(app: &App, request: &Request, due: Due, why: &str) 
     app.ledger.post(&key, place, None, &draw::json(&card)).await.map(drop)
 }
 
-/// Requests a rollback of the autoscaler. Returns `false` if the caller must try again.
+/// Requests a rollback of the autoscaler.
 async fn request_rollback(
     app: &App,
     request: &Request,
     why: &str,
     now: Timestamp,
-) -> Result<bool, LedgerError> {
+) -> Result<Requested, LedgerError> {
     let key = format!("watch/{}", request.id);
     let place = place(app, request);
     match ask(app, request, "hpa rollback", &key, why, now).await? {
@@ -533,7 +541,7 @@ async fn request_rollback(
                 app.ledger.post(&key, place, None, &draw::json(&card)).await?;
             }
         }
-        SubmitOutcome::NoPlan(_) | SubmitOutcome::Nothing => return Ok(false),
+        SubmitOutcome::NoPlan(_) | SubmitOutcome::Nothing => return Ok(Requested::Retry),
     }
-    Ok(true)
+    Ok(Requested::Done)
 }

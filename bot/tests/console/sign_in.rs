@@ -125,18 +125,29 @@ async fn signing_out_ends_the_session_on_every_replica() {
 }
 
 #[tokio::test]
-async fn signing_out_does_not_depend_on_the_clock_of_the_replica() {
-    let console = Console::new("console_sign_out_clock").await;
-    for skew in [-1, 1] {
-        let ann = console.sign_in("ann").await;
-        assert_eq!(ann.get("/passkeys").await.location, "", "an earlier sign-out does not count");
-        let expires = Timestamp::now() + SignedDuration::from_hours(12 + skew);
-        let actors = ["console:ann".parse().unwrap()];
-        console.app.ledger.end_session(&format!("browser {skew}"), &actors, expires).await.unwrap();
-        assert_eq!(ann.get("/").await.location, "/sign-in", "{skew}");
+async fn a_cookie_needs_the_row_of_a_browser_session_of_its_person() {
+    use ring::{digest, hmac};
+    let console = Console::new("console_cookie_row").await;
+    let expires = Timestamp::now() + SignedDuration::from_hours(1);
+    for (id, actor, token) in [
+        ("own", "console:ann", None),
+        ("other", "console:bob", None),
+        ("terminal", "console:ann", Some("proof")),
+    ] {
+        let (actor, token) = (actor.parse().unwrap(), token.map(String::from));
+        let session = Session { actor, groups: Vec::new(), expires, token };
+        console.app.ledger.begin_session(id, &session).await.unwrap();
     }
-    let ann = console.sign_in("ann").await;
-    assert_eq!(ann.get("/passkeys").await.location, "", "after a sign-out with a fast clock");
+    // The holder of a token can compute a cookie for any id.
+    let key = digest::digest(&digest::SHA256, b"token-of-ann-0123456789");
+    let (key, until) = (hmac::Key::new(hmac::HMAC_SHA256, key.as_ref()), expires.as_second());
+    for (id, is_accepted) in [("own", true), ("none", false), ("other", false), ("terminal", false)] {
+        let signed = format!("petrel console 1\0session\0ann\0{until}\0{id}");
+        let signature = hex::encode(hmac::sign(&key, signed.as_bytes()));
+        let browser =
+            Browser { cookie: format!("petrel=ann.{until}.{id}.{signature}"), ..console.stranger() };
+        assert_eq!(browser.get("/passkeys").await.location.is_empty(), is_accepted, "{id}");
+    }
 }
 
 #[tokio::test]

@@ -53,8 +53,9 @@ groups:
           summary: Petrel's database does not answer
           description: No replica can read the database, so people cannot approve changes and Petrel heals nothing. Petrel's log says why. Petrel continues when the database is back.
 
+      # The gauge drops while another replica takes a run over. `max_over_time` covers that gap.
       - alert: PetrelUndoOverdue
-        expr: max(petrel_overdue_undos) > 0
+        expr: max(max_over_time(petrel_overdue_undos[2m])) > 0
         for: 5m
         labels: {severity: critical}
         annotations:

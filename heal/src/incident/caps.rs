@@ -42,6 +42,7 @@ impl fmt::Display for Capped {
         match self.until {
             None => write!(f, "the limit of healings per {scope} is 0"),
             Some(until) => {
+                let until = until.strftime("%Y-%m-%d %H:%M:%S UTC");
                 write!(
                     f,
                     "only {count} healings per {scope} can start within {window:#}; the next can start at {until}"

@@ -23,7 +23,7 @@ fn three_ineffective_healings_block_the_rule_until_a_person_unblocks_it() {
     let words = brake.allows(at(1_000_000)).unwrap_err().to_string();
     assert_eq!(
         words,
-        "blocked since 2026-02-03T06:01:00Z: 3 attempts in a row did not help; only a person can unblock it"
+        "blocked since 2026-02-03 06:01:00 UTC: 3 attempts in a row did not help; only a person can unblock it"
     );
     stored(&brake);
     let brake = brake.unblock("ann", at(20_000)).unwrap();
@@ -82,6 +82,8 @@ fn one_healing_at_a_time_with_a_pause_after_each() {
     assert_eq!(began.allows(at(9999)), Err(Braked::UnderWay));
     let ended = began.clone().end(true, at(100)).unwrap();
     assert_eq!(ended.allows(at(399)), Err(Braked::Cooling { until: at(400) }));
+    let cooling = Braked::Cooling { until: "2026-12-26T16:49:30.176774679Z".parse().unwrap() };
+    assert!(cooling.to_string().ends_with("may start at 2026-12-26 16:49:30 UTC"), "{cooling}");
     assert_eq!(ended.allows(at(400)), Ok(()));
     assert_eq!(ended.end(true, at(100)).unwrap_err(), IncidentRefusal::NoHealing);
     let denied = began.abandon(at(50)).unwrap();
@@ -120,7 +122,7 @@ fn caps_count_per_workload_namespace_cluster_and_rule() {
     let words = caps.reached("c", &node, &four, at(1000)).unwrap().to_string();
     assert_eq!(
         words,
-        "only 4 healings per cluster can start within 1h; the next can start at 2026-02-03T05:00:10Z"
+        "only 4 healings per cluster can start within 1h; the next can start at 2026-02-03 05:00:10 UTC"
     );
 }
 

@@ -223,6 +223,16 @@ impl Request {
         }
     }
 
+    /// Cancels a request that waits for votes, because the request `by` has made the same change.
+    pub fn supersede(self, by: RequestId, now: Timestamp) -> Result<Request, Refusal> {
+        self.in_time(now)?;
+        if self.state != RequestState::Awaiting {
+            return Err(self.too_late(now));
+        }
+        let note = format!("no longer needed: request {} has made the same change", by.short());
+        Ok(self.to(RequestState::Cancelled, Some(note), now))
+    }
+
     /// Expires a request that has waited too long for approval or for a worker. `wait` is the
     /// reason why its run could not start, if there is one.
     pub fn expire(self, wait: Option<&Wait>, now: Timestamp) -> Result<Request, Refusal> {

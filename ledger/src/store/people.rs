@@ -284,13 +284,13 @@ impl Ledger {
         self.is_signed("code", format_args!("for {}", row.person), &row.signed(), &row.signature)
     }
 
-    /// Invalidates a code that a known person typed, because others may have seen it.
+    /// Invalidates a code that was typed without linking anybody, because others may have seen it.
     pub async fn spoil_link(&self, code: &CodeHash, actor: &Actor, now: Timestamp) -> Result<()> {
         let query = sqlx::query!(
             "/* people.spoil */ with spoilt as (
                  update link_offer set used_by = $2, used_at = $3 where code = $1 and used_at is null returning person)
              insert into entry (at, kind, actor, body)
-             select $3, 'people.refused', $2, json_build_object('because', 'known already', 'offered_to', person) from spoilt",
+             select $3, 'people.refused', $2, json_build_object('because', 'exposed', 'offered_to', person) from spoilt",
             &code[..],
             actor.as_str(),
             utc(now)

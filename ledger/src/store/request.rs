@@ -196,6 +196,24 @@ impl Ledger {
         Ok(Decided::Accepted(request))
     }
 
+    /// Cancels `waiting`, because the request `by` has made the same change. Writes nothing if
+    /// `waiting` has another plan by now, or no longer waits for votes.
+    pub async fn supersede(&self, waiting: &Request, by: RequestId, now: Timestamp) -> Result<()> {
+        let wrong = sql("cancel a request that is no longer needed");
+        let mut tx = self.begin().await.map_err(wrong)?;
+        let locked = lock_request(&mut tx, self, waiting.id).await?;
+        let unchanged = locked.filter(|request| request.revision == waiting.revision);
+        let Some(request) = unchanged.and_then(|request| request.supersede(by, now).ok()) else {
+            return Ok(());
+        };
+        write_state(&mut tx, &request).await?;
+        let body = json!({"why": request.note, "superseded_by": by, "state": request.state});
+        record(&mut tx, request.id, "request.cancelled", "petrel", body, request.updated_at).await?;
+        tx.commit().await.map_err(wrong)?;
+        self.wake_for(&request);
+        Ok(())
+    }
+
     /// Expires up to `limit` requests whose time is over, and returns their number. Expired
     /// requests cannot run even if nobody calls this function (G2).
     pub async fn expire(&self, now: Timestamp, limit: u32) -> Result<u32> {

@@ -1,5 +1,5 @@
 //! Sessions of people who have signed in. Every session has a row. Signing out records the ids of
-//! all of the person's sessions as ended. Only cookies from earlier versions of Petrel have no row.
+//! all of the person's sessions as ended.
 
 use super::rows::each;
 use crate::store::error::corrupt;
@@ -115,35 +115,30 @@ impl Ledger {
         })
     }
 
-    /// Ends a session on all replicas, and the other sessions of these identities. `expires` is the
-    /// time when a session would expire if it began now.
-    pub async fn end_session(&self, id: &str, actors: &[Actor], expires: Timestamp) -> Result<()> {
+    /// Ends a session on all replicas, and the other sessions of these identities.
+    pub async fn end_session(&self, id: &str, actors: &[Actor]) -> Result<()> {
         let actors: Vec<String> = actors.iter().map(Actor::to_string).collect();
         let query = sqlx::query!(
-            "/* session.end */ insert into ended_session (id, expires_at, actors)
-             select $1, $2, $3::text[]
-             union all select id, expires_at, '{}' from session where actor = any($3) and id <> $1
+            "/* session.end */ insert into ended_session (id, expires_at)
+             select id, expires_at from session where id = $1 or actor = any($2)
              on conflict do nothing",
             id,
-            utc(expires),
             &actors[..]
         );
         query.execute(&self.pool).await.map(drop).map_err(sql("end a session"))
     }
 
-    /// Whether the person has signed out since this session began. `expires` is its expiry time.
+    /// Whether the session's row is gone, or the person has signed out since the session began.
+    /// `expires` is its stored expiry time.
     ///
     /// A terminal session has exactly the same expiry time as the browser session that signed it
     /// in. The shared time links them: the terminal session ends with the browser session, even if
-    /// the terminal session was stored after the sign-out. Clock differences between replicas
-    /// matter only for a cookie without a row.
+    /// the terminal session was stored after the sign-out.
     pub async fn is_ended(&self, id: &str, actor: &Actor, expires: Timestamp) -> Result<bool> {
         let query = sqlx::query_scalar!(
-            r#"select exists (select from ended_session where id = $1)
+            r#"select not exists (select from session where id = $1)
                    or exists (select from session s join ended_session e on e.id = s.id
                               where s.actor = $2 and s.expires_at = $3)
-                   or not exists (select from session where id = $1)
-                      and exists (select from ended_session where $2 = any(actors) and expires_at > $3)
                    as "exists!""#,
             id,
             actor.as_str(),

@@ -17,9 +17,10 @@ use std::sync::Arc;
 use walk::{Claimed, Walk};
 
 impl Ledger {
-    /// Verifies the hash chain. Then checks the signatures of all rows that represent decisions of
-    /// people or limit healing. Calls `progress(done, total)` regularly. `trusted` are public keys
-    /// for checkpoints in hex, newest first. If empty, uses the key in each checkpoint.
+    /// Verifies the hash chain. Then checks the signatures of the rows that store people's
+    /// decisions, and of the rows that limit healing. Calls `progress(done, total)` regularly.
+    /// `trusted` are public keys for checkpoints in hex, newest first. If empty, uses the key in
+    /// each checkpoint.
     pub async fn verify(
         &self,
         checkpoints: &[Checkpoint],

@@ -1,6 +1,7 @@
 //! The card of an incident, and messages about incidents.
 
 use super::{badge, length, state::approved_by, time, title::title, upper};
+use crate::cards::visible::without_markup;
 use crate::{
     access::guard::{self, Guard},
     cards::card::{Button, Card, Code, FIX, LOG_OF, StepLine, Table, Tone},
@@ -284,8 +285,11 @@ pub fn standing(incident: &Incident, handling: &Handling, needs_approval: bool) 
 }
 
 fn text(incident: &Incident, handling: &Handling, fix: Fix, has_reason_field: bool) -> Option<String> {
-    let summary =
-        handling.evidence.first().filter(|evidence| !evidence.link).map(|evidence| evidence.text.clone());
+    let summary = handling
+        .evidence
+        .first()
+        .filter(|evidence| !evidence.link)
+        .map(|evidence| without_markup(&evidence.text));
     let healing = match (&incident.end, &handling.course) {
         (Some(_), _) => None,
         (_, Some(course)) if matches!(fix, Some((_, RequestState::Awaiting))) => {

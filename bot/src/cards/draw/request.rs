@@ -120,8 +120,8 @@ pub fn question(view: &RequestView, labels: &BTreeMap<String, String>, now: Time
     card
 }
 
-/// Whether people can ignore a request from now on. A successful break-glass change still needs a
-/// review.
+/// Returns true if the request needs no more attention. A successful break-glass change still needs
+/// a review.
 fn is_finished(request: &Request, past_time: bool) -> bool {
     let ended =
         matches!(request.state, RequestState::Succeeded | RequestState::Expired | RequestState::Cancelled);

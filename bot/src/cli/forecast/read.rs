@@ -17,7 +17,7 @@ pub fn series(input: impl Read) -> Result<Vec<(String, Series)>> {
         |names: &[&str]| header.iter().position(|name| names.contains(&name.to_ascii_lowercase().as_str()));
     let (Some(id), Some(value)) = (column(&["series_id"]), column(&["value"])) else {
         bail!(
-            "line 1: the columns are series_id, idx or ts, and value; found {}",
+            "line 1: expected the columns series_id,idx,value or series_id,ts,value; found {}",
             header.iter().collect::<Vec<_>>().join(",")
         );
     };
@@ -118,7 +118,7 @@ mod tests {
         let said = |text: &str| format!("{:#}", read(text).unwrap_err());
         assert!(said("series_id,idx,value\na,0,1\na,x,2\n").contains("line 3: 'x' is not an index"));
         assert!(said("series_id,idx,value\na,0,one\n").contains("line 2: 'one' is not a number"));
-        assert!(said("id,idx,value\n").contains("line 1: the columns are series_id"));
+        assert!(said("id,idx,value\n").contains("line 1: expected the columns series_id"));
         assert!(said("series_id,value\na,1\n").contains("one column idx or ts"));
         assert!(said("series_id,idx,value\na,1,1\na,1,2\n").contains("index 1 appears twice"));
         assert!(said("series_id,idx,value\na,0,1\na,9000000000000,2\n").contains("too far apart"));

@@ -302,6 +302,20 @@ pub fn advice(words: &[Word]) -> Option<&'static str> {
     }
 }
 
+/// Returns advice for a kubectl option that Petrel's `command` does not have.
+pub fn option_advice(command: &str, option: &str) -> Option<&'static str> {
+    match (command, option) {
+        ("logs" | "describe", "-l" | "--selector") => Some(
+            "Name one pod or workload, such as `deploy/NAME`. `get pods -l LABELS` lists the pods with these \
+             labels.",
+        ),
+        ("get", "--field-selector") => {
+            Some("`-l` selects objects by their labels, and `find TEXT` searches objects.")
+        }
+        _ => None,
+    }
+}
+
 /// Renames or removes kubectl options that are different in Petrel.
 fn rename_options(texts: &mut Vec<String>) {
     for text in texts.iter_mut() {

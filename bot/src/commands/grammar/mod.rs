@@ -314,8 +314,8 @@ fn ask(
         if is_custom { namespace(inner, context) } else { place_of(&named.kind, inner, context)? };
     let given = |name: &str| inner.get_one::<String>(name).cloned().filter(|text| !text.trim().is_empty());
     let (why, ticket) = (given(WHY), given(TICKET));
-    if break_glass && why.is_none() {
-        let wrong = Wrong::missing("break-glass needs a reason that is not empty: --why \"...\"");
+    if break_glass && !why.as_ref().is_some_and(|why| why.contains(char::is_alphanumeric)) {
+        let wrong = Wrong::missing("break-glass needs a reason in words: --why \"...\"");
         return Err(wrong.lacks(Lacks::Reason));
     }
     let at = inner.get_one::<PlannedStart>(AT).copied();

@@ -97,6 +97,27 @@ impl Wrong {
         }
     }
 
+    /// Adds where to find the id that `command` needs.
+    fn explain_id(self, command: &str) -> Wrong {
+        let hint = match command {
+            "approve" | "deny" | "cancel" | "hand-back" | "retry" | "skip" => {
+                "Replace <ID> with the id of a request. `requests` lists the open requests."
+            }
+            "undo" => {
+                "To take back a release, use `rollback`. To reverse a request, replace <ID> with its id. \
+                 `requests --all` lists the requests."
+            }
+            "request" | "pull-request" => {
+                "Replace <ID> with the id of a request. `requests --all` lists the requests."
+            }
+            "incident" | "why" | "take" | "silence" | "unblock" => {
+                "Replace <ID> with the id of an incident. `incidents` lists the open incidents."
+            }
+            _ => return self,
+        };
+        self.hint(hint.into())
+    }
+
     pub fn lacks(self, lacks: Lacks) -> Wrong {
         Wrong { lacks: Some(lacks), ..self }
     }
@@ -300,6 +321,9 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
         }
         ErrorKind::UnknownArgument if first.starts_with('-') => {
             let wrong = Wrong::at(&first, words, format!("{command} has no option '{first}'"));
+            if let Some(advice) = habit::option_advice(command, &first) {
+                return wrong.hint(advice.into());
+            }
             let longs = tree.iter().flat_map(clap::Command::get_arguments).filter_map(clap::Arg::get_long);
             let near = nearest(first.trim_start_matches('-'), longs).map(|near| format!("--{near}"));
             match (habit::translate(words), near) {
@@ -324,24 +348,12 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
         ErrorKind::MissingRequiredArgument => {
             let wrong = Wrong::missing(format!("{command} also needs {}", argument.join(" and ")));
             let wants_why = matches!(argument.as_slice(), [missing] if missing.starts_with("--why"));
-            match command {
-                _ if wants_why => wrong.lacks(Lacks::Reason),
-                _ if !argument.iter().any(|missing| missing == "<ID>") => wrong,
-                "approve" | "deny" | "cancel" | "hand-back" | "retry" | "skip" => wrong.hint(
-                    "Replace <ID> with the id of a request. `requests` lists the open requests.".into(),
-                ),
-                "undo" => wrong.hint(
-                    "To take back a release, use `rollback`. To reverse a request, replace <ID> with its id. \
-                     `requests --all` lists the requests."
-                        .into(),
-                ),
-                "request" | "pull-request" => wrong.hint(
-                    "Replace <ID> with the id of a request. `requests --all` lists the requests.".into(),
-                ),
-                "incident" | "why" | "take" | "silence" | "unblock" => wrong.hint(
-                    "Replace <ID> with the id of an incident. `incidents` lists the open incidents.".into(),
-                ),
-                _ => wrong,
+            if wants_why {
+                wrong.lacks(Lacks::Reason)
+            } else if argument.iter().any(|missing| missing == "<ID>") {
+                wrong.explain_id(command)
+            } else {
+                wrong
             }
         }
         ErrorKind::InvalidValue if value.is_empty() => {
@@ -357,11 +369,9 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
             let why =
                 std::error::Error::source(error).map(|source| format!(": {source}")).unwrap_or_default();
             let at = words.iter().position(|word| word.text == value);
-            Wrong::at(&value, words, format!("'{value}' is not a valid {}{why}", value_name(&first))).target(
-                words,
-                at,
-                first == "<TARGET>",
-            )
+            let message = format!("'{value}' is not a valid {}{why}", value_name(&first));
+            let wrong = Wrong::at(&value, words, message).target(words, at, first == "<TARGET>");
+            if first == "<ID>" { wrong.explain_id(command) } else { wrong }
         }
         ErrorKind::TooManyValues if first == "--dry-run" => {
             Wrong::at(&first, words, format!("'{value}' is not a value of --dry-run"))

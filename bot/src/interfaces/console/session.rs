@@ -1,7 +1,7 @@
 //! Browser sessions. The session cookie is signed with a key that depends on the person's token. So
 //! a session survives restarts, works on every replica, and ends when the token changes. The
-//! database lists the ids of all sessions, so that signing out can end them without
-//! comparing the clocks of replicas.
+//! cookie also needs a signed row in the database, because the holder of a token could compute a
+//! cookie without signing in.
 //!
 //! People who signed in through the identity provider have no token. Their cookie contains the
 //! secret of a session in the database.
@@ -32,7 +32,8 @@ enum Purpose {
     Session,
     /// The CSRF token in a hidden field of every form.
     Form,
-    /// The answer to "Sign in as somebody else?".
+    /// Proof that somebody entered a person's token, kept while the console asks "Sign in as
+    /// somebody else?".
     Instead,
 }
 
@@ -175,7 +176,7 @@ pub async fn end(app: &App, holder: &Holder) -> Result<String, LedgerError> {
     if let Some(who) = app.gate.who(&holder.actor).await? {
         actors.extend(actors_of(app, &who.person).await?);
     }
-    app.ledger.end_session(&holder.session, &actors, Timestamp::now() + SESSION_LASTS).await?;
+    app.ledger.end_session(&holder.session, &actors).await?;
     Ok(cookie(app, "", 0))
 }
 
@@ -218,15 +219,12 @@ impl FromRequestParts<App> for Holder {
         });
         let Some((session, token)) = session else { return Err(sign_in_first(parts)) };
         let actor = actor_of(&session.person)?;
-        let mut expires = Timestamp::from_second(session.expires).unwrap_or(now);
-        // Cookies from earlier versions of Petrel have no row, and stay valid.
-        if let Some(stored) = app.ledger.session(&session.nonce, now).await? {
-            // Use the exact stored expiry time. Terminals that this session signs in copy the time,
-            // which links them to this session.
-            expires = stored.expires;
-        } else if app.ledger.is_ended(&session.nonce, &actor, expires).await? {
-            return Err(sign_in_first(parts));
-        }
+        // Only the rows of terminals have a token.
+        let is_own = |stored: &ledger::Session| stored.actor == actor && stored.token.is_none();
+        let stored = app.ledger.session(&session.nonce, now).await?.filter(is_own);
+        // Use the exact stored expiry time. Terminals that this session signs in copy the time,
+        // which links them to this session.
+        let Some(ledger::Session { expires, .. }) = stored else { return Err(sign_in_first(parts)) };
         Ok(Holder { actor, csrf: session.csrf(token), session: session.nonce, expires })
     }
 }

@@ -46,7 +46,7 @@ const STEPS: usize = 1_200;
 const LINKS: usize = 1_500;
 /// The note in the footer of a shortened card.
 const CUT_WITH_LINK: &str = "Shortened; the title links to the whole card.";
-const CUT: &str = "Shortened; narrow the query, or see the console.";
+const CUT: &str = "Output shortened. Narrow the query, or open the console.";
 
 /// Returns the body of a message. `address` returns the absolute URL of a console path.
 pub fn message(card: &Card, address: &dyn Fn(&str) -> String) -> Value {

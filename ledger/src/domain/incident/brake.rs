@@ -16,6 +16,8 @@ const COOLDOWN: SignedDuration = SignedDuration::from_mins(5);
 const HOLDS: SignedDuration = SignedDuration::from_mins(30);
 /// Number of ineffective healings in a row that block the rule for the target.
 const MAX_INEFFECTIVE: u32 = 3;
+/// The format of times on cards.
+const TIME_FORMAT: &str = "%Y-%m-%d %H:%M:%S UTC";
 
 /// A healing that was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,9 +54,12 @@ pub struct Brake {
 pub enum Braked {
     #[error("this rule is already healing this target")]
     UnderWay,
-    #[error("the last attempt was too recent; the next one may start at {until}")]
+    #[error("the last attempt was too recent; the next one may start at {}", .until.strftime(TIME_FORMAT))]
     Cooling { until: Timestamp },
-    #[error("blocked since {since}: {times} attempts in a row did not help; only a person can unblock it")]
+    #[error(
+        "blocked since {}: {times} attempts in a row did not help; only a person can unblock it",
+        .since.strftime(TIME_FORMAT)
+    )]
     Blocked { since: Timestamp, times: u32 },
 }
 
