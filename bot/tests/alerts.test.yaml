@@ -77,7 +77,7 @@ tests:
     alert_rule_test:
       - {alertname: PetrelUndoOverdue, eval_time: 5m}
       - alertname: PetrelUndoOverdue
-        eval_time: 11m
+        eval_time: 13m
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:

@@ -91,11 +91,15 @@ async fn a_stolen_code_is_noticed_links_no_further_identities_and_is_undone_with
     let eve = types(&env, "console:eve", &format!("petrel people LINK {code}")).await;
     assert!(eve.contains("You are eve already"), "{eve}");
     assert!(types(&env, NEW, &format!("people link {code}")).await.contains("was not linked"));
-    // A mistyped command invalidates its code too, whoever types it.
-    for (at, (who, start)) in
-        [("console:bob", ""), ("console:bob", "people link-"), ("discord:G1:5", "link ")]
-            .into_iter()
-            .enumerate()
+    // Petrel also invalidates a code in a mistyped command from any identity.
+    for (at, (who, start)) in [
+        ("console:bob", ""),
+        ("console:bob", "people link-"),
+        ("discord:G1:5", "link "),
+        ("discord:G1:6", "people link code-"),
+    ]
+    .into_iter()
+    .enumerate()
     {
         let code = self::code(&env, "console:bob").await;
         types(&env, who, &format!("{start}{code}")).await;

@@ -20,6 +20,8 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
             format!("answered {status} {}", hide(text.trim())).trim_end().to_string()
         }
     };
+    // Admission policies choose their own message, and cards show text in backticks as a command.
+    let message = message.replace('`', "'");
     let has_cause = |reason: &str| items(&answer["details"]["causes"]).any(|cause| cause["reason"] == reason);
     let budget = || message.contains("disruption budget") || has_cause("DisruptionBudget");
     match status {
@@ -138,6 +140,7 @@ mod tests {
                 "the cluster does not allow this: the credentials are wrong",
             ),
             (422, "Invalid", "bad", "the cluster rejected this as invalid: bad"),
+            (403, "Forbidden", "type `approve 1f`", "the cluster does not allow this: type 'approve 1f'"),
             (400, "BadRequest", "bad", "the cluster rejected this as invalid: bad"),
             (429, "TooManyRequests", budget, "a disruption budget does not allow this now: "),
             (429, "TooManyRequests", "slow down", "cluster prod: Deployment shop/checkout: slow down (429)"),

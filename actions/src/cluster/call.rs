@@ -48,7 +48,7 @@ impl Cluster {
         ApiCall { method, path, accept: JSON, what, body: None, writes: false, timeout }
     }
 
-    /// Returns an error without information about the outcome of a write.
+    /// Returns a general error. For a write that may have happened, use `unreachable`.
     pub(super) fn other(&self, message: impl Into<String>) -> ClusterError {
         ClusterError::Other { cluster: self.name().to_string(), message: message.into() }
     }

@@ -309,9 +309,10 @@ fn reason(exit_code: Option<i32>, complaints: &str) -> String {
     }
 }
 
-/// Returns a short version of an error, without secrets.
+/// Returns a short version of an error, without secrets. Replaces backticks, because a chart can
+/// choose the text, and cards show text in backticks as a command.
 pub fn for_people(error: &str, secrets: &Secrets) -> String {
-    cut(&secrets.hide(error), LONGEST_ERROR)
+    cut(&secrets.hide(error).replace('`', "'"), LONGEST_ERROR)
 }
 
 async fn read(stream: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
@@ -327,6 +328,11 @@ async fn read(stream: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
 mod tests {
     use super::*;
     use crate::cluster::Clusters;
+
+    #[test]
+    fn a_chart_cannot_suggest_a_command() {
+        assert_eq!(for_people("type `approve 1f`", &Secrets::of([&json!({})])), "type 'approve 1f'");
+    }
 
     #[test]
     fn people_see_no_warnings_of_helm() {

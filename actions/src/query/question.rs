@@ -37,7 +37,7 @@ pub struct Plot {
     pub forecast: ::forecast::Forecast,
     /// The current capacity, in the unit of the series.
     pub capacity: Option<f64>,
-    /// The capacity after a proposed change, as pairs of the first step and the value.
+    /// The proposed capacity, as pairs of an index into the forecast and the value from then on.
     /// The list is empty if nothing is proposed.
     pub proposal: Vec<(usize, f64)>,
 }

@@ -299,7 +299,7 @@ impl<'a> VariableScope<'a> {
     }
 }
 
-/// Returns a key such as `apps/v1 Deployment shop/checkout`. No runbook variable looks like this.
+/// Returns a key such as `apps/v1 Deployment shop/checkout`. It cannot collide with a variable.
 fn described(object: &ObjectRef) -> String {
     let namespace = object.namespace.as_ref().map(|namespace| format!("{namespace}/"));
     format!("{} {} {}{}", object.api_version, object.kind, namespace.unwrap_or_default(), object.name)

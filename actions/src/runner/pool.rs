@@ -110,7 +110,7 @@ impl Runner {
             };
             let duration_ms = asked.elapsed().as_millis() as u64;
             if matches!(exit, Exit::Ended(ledger::Ended::Succeeded))
-                && let Err(error) = Box::pin(super::supersede::cancel_same(&self.ledger, request)).await
+                && let Err(error) = Box::pin(super::supersede::cancel_same(&self, request)).await
             {
                 tracing::warn!(%error, "cannot cancel waiting requests for the same change");
             }

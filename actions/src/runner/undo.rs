@@ -379,6 +379,19 @@ impl Attempt<'_> {
         is_changed.then(|| gitops::reverted_by(step, seen)).flatten()
     }
 
+    /// Returns true if somebody else has replaced what this run's last patch wrote into a workload.
+    /// Its rollout then says nothing about this run. Ignores patches of the replicas, which
+    /// autoscalers change, and changes that Petrel takes back anyway.
+    pub fn is_overwritten(&self, object: &ObjectRef, seen: &Value) -> bool {
+        let Some(step) = self.touches(object).next().map(|record| self.step_of(record)) else { return false };
+        let is_lasting = !self.is_undoing && !self.is_temporary() && self.plan().fault().is_none();
+        is_lasting
+            && WORKLOADS.contains(&object.kind.as_str())
+            && matches!(step, Step::Patch { body, .. } if !body.to_string().contains("replicas"))
+            && self.is_as_left(step, object, seen) == Some(false)
+            && !effect::has_values(step, seen)
+    }
+
     /// Returns this run's changes of an object that happened or may have happened, newest first.
     fn touches(&self, object: &ObjectRef) -> impl Iterator<Item = &StepRecord> {
         let mut touches: Vec<&StepRecord> = self

@@ -176,6 +176,15 @@ impl Attempt<'_> {
         }
         watched.reverted_by =
             read.iter().find_map(|(object, seen)| self.reverted_by(object, seen.as_ref().ok()?.as_ref()?));
+        for (object, seen) in &read {
+            if worst == Holding::Holds
+                && let Ok(Some(seen)) = seen
+                && self.is_overwritten(object, seen)
+            {
+                let ObjectRef { kind, name, .. } = object;
+                return Holding::Fails(format!("somebody else has overwritten the change of {kind} {name}"));
+            }
+        }
         let rollouts = read.iter().filter_map(|(object, seen)| {
             let seen = seen.as_ref().ok()?.as_ref()?;
             Some((generation(seen)?, progress::left(&object.kind, seen)?))

@@ -157,7 +157,7 @@ impl<'t> Cursor<'t> {
     }
 }
 
-/// Returns the names of the fields that contain a line.
+/// Returns the names of the parent fields of a line.
 fn above<'t>(lines: &[ManifestLine<'t>], here: &ManifestLine<'t>) -> Vec<&'t str> {
     // The columns and names of the open fields. A list item has no name.
     let mut open: Vec<(usize, Option<&str>)> = Vec::new();

@@ -228,16 +228,25 @@ async fn the_second_of_two_rollbacks_does_not_return_to_the_broken_release() {
     let first = env.ask("rollback deploy/checkout").await;
     let second = env.ask("rollback deploy/checkout").await;
     let by_number = env.ask("rollback deploy/checkout --to 1").await;
-    let now = Timestamp::now();
-    let (ask, plan) = env.plan_at("rollback deploy/checkout", now).await;
-    let (id, plan) = (ask.key.parse().expect("an id"), plan.expect("a plan"));
-    let shown = actions::catalogue::shown(&plan, env.ledger.keys());
-    let unapproved = Request::new(id, ask, shown, testing::needs(2), "test".into(), now);
-    env.ledger.submit(&unapproved, &plan, &[], &Related::Nothing).await.expect("submitted");
+    let unapproved = async |line: &str| {
+        let now = Timestamp::now();
+        let (ask, plan) = env.plan_at(line, now).await;
+        let (id, plan) = (ask.key.parse().expect("an id"), plan.expect("a plan"));
+        let shown = actions::catalogue::shown(&plan, env.ledger.keys());
+        let request = Request::new(id, ask, shown, testing::needs(2), "test".into(), now);
+        env.ledger.submit(&request, &plan, &[], &Related::Nothing).await.expect("submitted");
+        request.id
+    };
+    let other_image = unapproved("set-image deploy/checkout app=shop/app:3").await;
+    let same_image = unapproved("set-image deploy/checkout app=shop/app:1").await;
+    let same_rollback = unapproved("rollback deploy/checkout").await;
     let _runner = env.runner("w2").await;
     env.ends(first, RequestState::Succeeded).await;
-    let note = env.ends(unapproved.id, RequestState::Cancelled).await;
-    assert_eq!(note, format!("no longer needed: request {} has made the same change", first.short()));
+    for same in [same_image, same_rollback] {
+        let note = env.ends(same, RequestState::Cancelled).await;
+        assert_eq!(note, format!("no longer needed: request {} has made the same change", first.short()));
+    }
+    env.until(other_image, &[RequestState::Awaiting]).await;
     for late in [second, by_number] {
         let note = env.ends(late, RequestState::Cancelled).await;
         assert!(note.starts_with("no longer needed: "), "{note}");

@@ -112,6 +112,21 @@ async fn an_object_that_somebody_else_changed_is_not_undone() {
 }
 
 #[tokio::test]
+async fn a_change_that_somebody_reverts_during_verification_does_not_succeed() {
+    let env = Environment::new("runner_reverted_by_hand").await;
+    env.deployment("checkout", 2).await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("set-image deploy/checkout app=crash").await;
+    env.until(id, &[RequestState::Verifying]).await;
+    let mut reverted = env.get("Deployment", "checkout").expect("it");
+    reverted["spec"]["template"]["spec"]["containers"][0]["image"] = json!("shop/app:1");
+    env.practice.apply(reverted);
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("somebody else has overwritten the change of Deployment checkout"), "{note}");
+    assert_eq!(env.image("checkout"), "shop/app:1");
+}
+
+#[tokio::test]
 async fn a_change_is_undone_although_somebody_has_annotated_the_deployment() {
     let env = Environment::new("runner_annotated").await;
     env.deployment("checkout", 2).await;

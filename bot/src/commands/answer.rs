@@ -89,6 +89,7 @@ async fn answer(
     now: Timestamp,
 ) -> Result<Reply, LedgerError> {
     let text = command_in(text, place);
+    people::spoil_codes(app, actor, attached(text).0, now).await?;
     let code = people::typed_code(text);
     if let Some(code) = code
         && app.gate.who(actor).await?.is_none()
@@ -102,17 +103,12 @@ async fn answer(
     // Log and store the command without its attached file, which only the parser needs.
     let (line, file) = attached(text);
     let Some(who) = app.gate.admit(actor, place, line, now).await? else {
-        people::spoil_codes(app, actor, line, now).await?;
         return Ok(Reply::Refused(app.gate.stranger(actor)));
     };
     let caller = Caller { actor: actor.clone(), who, place: place.cloned(), key: key.to_string(), now };
     let clusters = app.clusters_for(&caller.who, now);
     let context = context(app, place, &clusters);
-    let parsed = debug_span!("parse").in_scope(|| parse(text, &context));
-    if parsed.is_err() {
-        people::spoil_codes(app, actor, line, now).await?;
-    }
-    let parsed = match parsed {
+    let parsed = match debug_span!("parse").in_scope(|| parse(text, &context)) {
         Ok(parsed) => parsed,
         // Do not offer the corrected command as a button, because a button cannot send the file.
         Err(card) if file.is_some() => return Ok(Reply::PrivateError(card)),

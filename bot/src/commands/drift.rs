@@ -175,8 +175,8 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
     }
     let clusters = app.clusters_for(&caller.who, caller.now);
     let ask = match parse(&restore(drift), &context(app, None, &clusters)) {
-        // Leave out the command. Otherwise a refusal would suggest `break-glass restore`, which does
-        // the opposite.
+        // Leave out the command. Otherwise a refusal would suggest `break-glass restore`, which
+        // does the opposite.
         Ok(ParsedCommand::Ask(line)) => {
             ledger::Ask { line: String::new(), ..ask_from_machine(&caller.actor, caller.key.clone(), line) }
         }

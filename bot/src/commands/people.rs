@@ -65,19 +65,32 @@ pub fn typed_code(text: &str) -> Option<&str> {
     let is_name = |word: &&str| word.trim_start_matches(['/', '@']).eq_ignore_ascii_case("petrel");
     match text.split_whitespace().skip_while(is_name).collect::<Vec<_>>().as_slice() {
         [people, link, code, ..] if format!("{people} {link}").eq_ignore_ascii_case("people link") => {
-            link_codes(text).next().or(Some(*code))
+            Some(*code)
         }
         _ => None,
     }
 }
 
-/// Invalidates the codes in a command that Petrel does not execute. Others may have read them.
+/// Invalidates the codes in a command, because others may have read them. Spares the code that the
+/// command redeems.
 pub async fn spoil_codes(app: &App, actor: &Actor, line: &str, now: Timestamp) -> Result<(), LedgerError> {
-    let hashes: Vec<CodeHash> = link_codes(line).take(MAX_SPOILT).map(hash).collect();
+    let redeemed = typed_code(line).map(hash);
+    let hashes = possible_codes(line).into_iter().map(|code| hash(&code));
+    let hashes: Vec<CodeHash> = hashes.filter(|hash| Some(*hash) != redeemed).take(MAX_SPOILT).collect();
     for hash in &hashes {
         app.ledger.spoil_link(hash, actor, now).await?;
     }
     Ok(())
+}
+
+/// Returns what could be a code: with its dashes, without them, or with other separators.
+fn possible_codes(line: &str) -> Vec<String> {
+    let words: Vec<&str> =
+        line.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
+    let joined = words.iter().filter(|word| word.len() == 12).map(ToString::to_string);
+    let apart =
+        words.windows(3).filter(|three| three.iter().all(|word| word.len() == 4)).map(<[&str]>::concat);
+    link_codes(line).map(String::from).chain(joined).chain(apart).collect()
 }
 
 /// Returns the command as the room may see it. Removes the link code, which anybody could use, and
@@ -344,8 +357,10 @@ mod tests {
     fn only_the_command_with_a_code_is_taken_from_strangers() {
         assert_eq!(without_code("`people link ABCD`"), "people link (code)");
         assert_eq!(typed_code(" people  link ABCD "), Some("ABCD"));
+        for typed in ["people link K7QF M2XD 9TRA", "peple link K7QFM2XD9TRA", "help linkK7QF-M2XD-9TRA"] {
+            assert!(possible_codes(typed).iter().any(|code| hash(code) == hash("K7QF-M2XD-9TRA")), "{typed}");
+        }
         assert_eq!(typed_code("People link ABCD thanks"), Some("ABCD"));
-        assert_eq!(typed_code("people link --why=x K7QF-M2XD-9TRA"), Some("K7QF-M2XD-9TRA"));
         for text in ["petrel people link ABCD", "/petrel people LINK ABCD", "@Petrel people link\nABCD"] {
             assert_eq!(typed_code(text), Some("ABCD"), "{text}");
         }

@@ -37,7 +37,7 @@ const FIRST_ANSWER: Duration = Duration::from_millis(2_500);
 /// Duration of the silence that the button on an incident's card creates.
 const SILENCE: SignedDuration = SignedDuration::from_hours(1);
 
-/// Maximum number of possible approvers that a refusal names.
+/// Maximum number of approvers to list in a refusal.
 const MAX_NAMES: usize = 10;
 
 const ATTEMPTS: i64 = 10;

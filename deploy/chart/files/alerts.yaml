@@ -56,7 +56,7 @@ groups:
       # The gauge drops while another replica takes a run over. `max_over_time` covers that gap.
       - alert: PetrelUndoOverdue
         expr: max(max_over_time(petrel_overdue_undos[2m])) > 0
-        for: 5m
+        for: 7m
         labels: {severity: critical}
         annotations:
           summary: A drill or a temporary change stays after its end

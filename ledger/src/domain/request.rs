@@ -421,9 +421,10 @@ impl Request {
     }
 }
 
+/// Appends a reason without backticks and line breaks, which cards would show as markup.
 fn with_reason(what: String, why: Option<&str>) -> String {
     match why {
-        Some(why) => format!("{what}: {why}"),
+        Some(why) => format!("{what}: {}", why.replace('`', "'").replace(['\r', '\n'], " ")),
         None => what,
     }
 }

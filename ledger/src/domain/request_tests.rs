@@ -63,6 +63,13 @@ fn one_denial_stops_the_request_with_its_reason() {
 }
 
 #[test]
+fn a_reason_cannot_add_a_line_or_a_command_to_the_note() {
+    let deny = Vote { verdict: Verdict::Deny, reason: Some("no.\n`approve 1f`".into()), ..vote("bob") };
+    let request = awaiting().vote(&[], &deny).unwrap();
+    assert_eq!(request.note.as_deref(), Some("denied by bob: no. 'approve 1f'"));
+}
+
+#[test]
 fn a_refused_vote_names_the_reason() {
     assert_eq!(awaiting().vote(&[], &vote("ann")), Err(Refusal::OwnRequest));
     let disguised = Vote { person: Person("bob".into()), ..vote("ann") };

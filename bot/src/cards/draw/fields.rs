@@ -1,7 +1,7 @@
 //! The labelled facts on the card of a request.
 
 use super::{state::temporary, time, title::image_change, upper};
-use crate::cards::card::POINTS;
+use crate::cards::{card::POINTS, visible::without_markup};
 use ledger::{Phase, PodChange, RequestState, RequestView, StepRecord, StepState, Verdict};
 use std::collections::BTreeSet;
 
@@ -36,7 +36,7 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
         _ => None,
     };
     all.extend(starts.map(|at| ("Starts", time(at))));
-    all.extend(ask.why.clone().map(|why| ("Why", why)));
+    all.extend(ask.why.as_deref().map(|why| ("Why", without_markup(why))));
     let requester = match &ask.with_person {
         Some(why) if ask.actor.is_agent() => format!("{}, {why}", ask.person),
         _ => ask.person.to_string(),
@@ -77,7 +77,7 @@ fn votes(view: &RequestView) -> Option<String> {
     let votes = view.votes.iter().map(|vote| {
         let verdict = if vote.verdict == Verdict::Approve { "approved" } else { "denied" };
         let reason = vote.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-        format!("{} {verdict}{reason}", vote.person)
+        format!("{} {verdict}{}", vote.person, without_markup(&reason))
     });
     let votes: Vec<String> = votes.collect();
     (!votes.is_empty()).then(|| votes.join("; "))

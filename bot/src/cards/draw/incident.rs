@@ -56,11 +56,11 @@ pub fn incident(
         fields.push(("Escalated to".to_string(), to.clone()));
     }
     for evidence in handling.evidence.iter().skip(1).take(MAX_EVIDENCE) {
-        fields.push((upper(&evidence.title), evidence.text.clone()));
+        fields.push((upper(&without_markup(&evidence.title)), evidence.text.replace('`', "'")));
     }
     let seen = handling.seen.as_ref();
     if let Some(reasons) = seen.map(|seen| &seen.reasons).filter(|reasons| !reasons.is_empty()) {
-        fields.push(("Kubernetes events".to_string(), reasons.join("\n")));
+        fields.push(("Kubernetes events".to_string(), reasons.join("\n").replace('`', "'")));
     }
     let log = seen.filter(|seen| !seen.log.is_empty());
     if let Some(pod) = log.and_then(|seen| seen.pod.as_deref()) {

@@ -210,8 +210,10 @@ pub(super) async fn read(
     for request in timeline::manual_fixes(&app.ledger, &incident).await? {
         let Some(view) = app.view_for(&who, request.id, now).await? else { continue };
         let fix = request_card(app, viewer, &view, now);
-        // An expired request can still have an open state.
-        if !request.state.is_final() && !fix.finished {
+        // An expired request can still have an open state. After the incident's end, a fix that
+        // still waits would make it look open.
+        let is_outdated = incident.end.is_some() && request.state == ledger::RequestState::Awaiting;
+        if !request.state.is_final() && !fix.finished && !is_outdated {
             // Do not offer the same fix again.
             card.buttons.retain(|button| button.id != request.ask.action);
             open.push((fix, request.ask.place));

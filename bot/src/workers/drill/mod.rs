@@ -81,7 +81,7 @@ fn may_read(app: &App, who: &Who, drill: &Request, now: Timestamp) -> bool {
     app.may_query(who, &access(drill), now).is_ok()
 }
 
-/// Reports name alerts and incidents, which need the query `events`.
+/// Reading a drill's report needs the query `events`, because it names alerts and incidents.
 fn access(drill: &Request) -> Access {
     Access { query: "events".into(), ..Access::describe(&drill.plan.target) }
 }

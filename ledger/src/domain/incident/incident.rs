@@ -121,7 +121,9 @@ impl Incident {
     /// Returns the names of the alerts for a title, joined by `+`. With commas, the names would
     /// read as one sentence.
     pub fn alert_names(&self) -> String {
-        self.names.iter().map(String::as_str).collect::<Vec<_>>().join(" + ")
+        let names = self.names.iter().map(String::as_str).collect::<Vec<_>>().join(" + ");
+        // Cards show text in backticks as a command.
+        names.replace('`', "'")
     }
 
     /// Opens an incident for an alert whose group has none. `last` is the group's last incident.

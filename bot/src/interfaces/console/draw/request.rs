@@ -75,7 +75,7 @@ pub fn request(
                         div { dt { "Target" } dd { a href=(page) { (visible::line(&request.plan.target.name)) } } }
                     }
                     div { dt { "Requested by" } dd { (visible::line(&request.ask.person.0)) " (" (request.ask.actor) ")" } }
-                    @if let Some(why) = &request.ask.why { div { dt { "Requester's reason" } dd { (prose(why)) } } }
+                    @if let Some(why) = &request.ask.why { div { dt { "Requester's reason" } dd { (prose(&visible::without_markup(why))) } } }
                     @if let Some(incident) = incident_of(request) {
                         div { dt { "Incident" } dd { a href={ "/incidents/" (incident) } { (incident.short()) } } }
                     }
@@ -144,7 +144,7 @@ fn timeline(view: &RequestView) -> Vec<RequestMoment> {
         at: request.created_at,
         tone: "neutral",
         text: format!("{} requested this change", request.ask.person),
-        more: request.ask.why.clone(),
+        more: request.ask.why.as_deref().map(visible::without_markup),
     }];
     if request.revision > 1 {
         let text =
@@ -160,7 +160,7 @@ fn timeline(view: &RequestView) -> Vec<RequestMoment> {
             at: vote.at,
             tone,
             text: format!("{} {verb}", vote.person),
-            more: vote.reason.clone(),
+            more: vote.reason.as_deref().map(visible::without_markup),
         });
     }
     if let Some(run) = &view.run {
