@@ -74,7 +74,7 @@ pub async fn create(admin: &ClusterConfig, roles: Roles) -> Result<Account> {
     };
     let keeps = !replaces && cluster.find(&rbac("ClusterRole", "petrel-read")).await?.is_some();
     let kept: &[&str] = if keeps { &["petrel-read", "petrel-change"] } else { &[] };
-    let other = |message: String| ClusterError::Other { cluster: admin.name.clone(), message };
+    let other = |message: String| ClusterError::Other { cluster: admin.name.clone(), message, status: None };
     let unwanted = [("petrel-change", is_read_only), ("petrel-impersonate", people.is_empty())];
     let unwanted = unwanted.into_iter().filter_map(|(role, unwanted)| unwanted.then_some(role));
     let unwanted: Vec<&str> = unwanted.collect();
@@ -135,7 +135,7 @@ async fn delete(cluster: &Cluster, mut object: ObjectRef) -> Result<()> {
     }
 }
 
-/// Adds keys to a Secret and keeps the others. Creates the Secret if it does not exist.
+/// Adds keys to a Secret and keeps its existing keys. Creates the Secret if it does not exist.
 pub async fn add_to_secret(
     cluster: &ClusterConfig,
     namespace: &str,
@@ -190,8 +190,7 @@ async fn patch_data(cluster: &Cluster, object: &ObjectRef, data: &Value) -> Resu
     cluster.patch(object, PatchKind::Merge, &json!({ "data": data }), false).await.map(drop)
 }
 
-/// Returns the administrator's kubeconfig with one cluster, and with Petrel's token as credentials.
-/// Certificates from files are copied into the result.
+/// Returns a self-contained kubeconfig with the administrator's cluster and Petrel's token.
 fn kubeconfig(admin: &ClusterConfig, token: String) -> Result<String, String> {
     let file = admin.kubeconfig.as_deref().unwrap_or(Path::new(""));
     let all =

@@ -16,14 +16,16 @@ pub(crate) use stored::{may_read, start};
 pub use vote::Ballot;
 
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError};
-use crate::cluster::{Cluster, Clusters};
-use crate::policy::{Explained, Facts, Policy, PolicyHandle, RequestFacts, Who, refused_by, suggestion};
+use crate::cluster::{Cluster, ClusterError, Clusters};
+use crate::policy::{
+    Explained, Facts, Obstacle, Policy, PolicyHandle, RequestFacts, Who, refused_by, suggestion,
+};
 use crate::secret::{HIDDEN, hide, hide_typed};
 use crate::{catalogue, cluster, gitops, identity, trace};
 use jiff::Timestamp;
 use ledger::{
     Activity, Actor, Ask, ConcurrencyLimit, Decision, Ledger, LedgerError, Person, Place, Plan, Refusal,
-    Related, Request, RequestFilter, RequestId, RequestState, Shown, Stored,
+    Request, RequestFilter, RequestId, RequestOrigin, RequestState, Shown, Stored,
 };
 use regex::Regex;
 use serde_json::{Value, json};
@@ -66,14 +68,16 @@ pub enum Submitted {
     /// A request. Its state can be refused, awaiting, approved or planned.
     Request {
         request: Box<Request>,
-        /// `false` if `request` is an earlier request: the idempotency key was used before, or a
-        /// command in a room repeats a request that waits for approval.
+        /// True if this call created the request. False if the caller gets an earlier one, because
+        /// the idempotency key was used before or the same change already waits for approval.
         fresh: bool,
     },
-    /// No plan is possible, for example because the target does not exist. The text is for people.
+    /// An object or a Helm release does not exist. The text is for people.
+    NotFound(String),
+    /// No plan is possible for another reason. The text is for people.
     NoPlan(String),
     /// The cluster is already in this state. The text is for people.
-    Nothing(String),
+    NoChange(String),
     /// The gate stored no request. For example, the identity is unknown, or the policy refuses
     /// every possible plan.
     Refused(Refusal),
@@ -89,16 +93,18 @@ struct PlannedRequest {
 
 /// Why the gate has no plan for a request.
 enum Unplanned {
+    NotFound(String),
     NoPlan(String),
-    Nothing(String),
-    /// The requester is unknown or has lost groups, the action does not exist, or another request
-    /// occupies the target.
-    Declined(Refusal),
+    NoChange(String),
+    /// The gate refused the request before planning. For example, the requester or the action is
+    /// unknown, or another request occupies the target.
+    Refused(Refusal),
     /// The policy refuses every possible plan.
-    Refused {
+    RefusedByRule {
         rule: String,
         reason: String,
         trace: Vec<String>,
+        obstacle: Option<Obstacle>,
     },
     Ledger(LedgerError),
 }
@@ -132,7 +138,8 @@ impl Gate {
         let who = self.who(actor).await?;
         if who.is_none() {
             let because = self.stranger(actor).to_string();
-            // A mistyped `people link` contains a code, which is a secret.
+            // Hide link codes in the logged line. A mistyped `people link` command can contain one,
+            // and the code is a secret.
             let line = hide_typed(&LINK_CODE.replace_all(line, HIDDEN));
             let body = json!({ "line": line, "place": place, "because": because });
             self.ledger.refused_stranger("ask.rejected", actor.as_str(), "", &body, now).await?;
@@ -146,18 +153,21 @@ impl Gate {
     pub async fn submit(
         &self,
         ask: Ask,
-        related: &Related,
+        origin: &RequestOrigin,
         now: Timestamp,
     ) -> Result<Submitted, LedgerError> {
-        let id = match related {
-            Related::Heals(incident) => incident.request,
-            Related::Line(id) => *id,
-            Related::Nothing | Related::Replaces(_) | Related::Budget(_) => RequestId::new(),
+        let id = match origin {
+            RequestOrigin::Rule(incident) => incident.request,
+            RequestOrigin::Command(id) => *id,
+            RequestOrigin::Other | RequestOrigin::Renewal(_) | RequestOrigin::Agent { .. } => {
+                RequestId::new()
+            }
         };
         let source = ask.actor.kind().to_string();
         let span = trace::part_of(id, debug_span!("submit"));
-        let submitted = self.submit_as(id, ask.clone(), related, now).instrument(span).await?;
-        if let (Related::Line(_), Submitted::Request { request, fresh: false }) = (related, &submitted)
+        let submitted = self.submit_with_id(id, ask.clone(), origin, now).instrument(span).await?;
+        if let (RequestOrigin::Command(_), Submitted::Request { request, fresh: false }) =
+            (origin, &submitted)
             && request.ask.key == ask.key
             && !repeated::is_same_command(request, &ask, self.ledger.keys(), now)
         {
@@ -165,7 +175,7 @@ impl Gate {
             return Ok(Submitted::Refused(Refusal::Policy { reason: reason.into() }));
         }
         // The trace of a typed command began when the command arrived.
-        if !matches!(related, Related::Line(_))
+        if !matches!(origin, RequestOrigin::Command(_))
             && let Submitted::Request { request, fresh: true } = &submitted
         {
             trace::begin(id, &request.plan.action, &source, now);
@@ -173,11 +183,11 @@ impl Gate {
         Ok(submitted)
     }
 
-    async fn submit_as(
+    async fn submit_with_id(
         &self,
         id: RequestId,
         ask: Ask,
-        related: &Related,
+        origin: &RequestOrigin,
         now: Timestamp,
     ) -> Result<Submitted, LedgerError> {
         // Round to the precision of the database, because planning again must use the same time.
@@ -187,18 +197,10 @@ impl Gate {
         }
         let mut ask = sanitize(ask);
         let policy = self.policy.current();
-        let Some(who) = identity::who(&policy, &self.ledger, &ask.actor).await? else {
-            return self.reject(&ask, Unplanned::Declined(stranger(&policy, &ask.actor)), now).await;
+        let who = match self.identify_requester(&mut ask, &policy).await {
+            Ok(who) => who,
+            Err(unplanned) => return self.reject(&ask, unplanned, now).await,
         };
-        // The policy file and the linked identities say who the requester is, not the interface.
-        ask.person = who.person.clone();
-        // `oidc_groups` is already set only in a copy of a stored request, such as the follow-up
-        // request of `--then`.
-        if policy.has_lost_any(&who, &ask.oidc_groups) {
-            let refusal = Refusal::Policy { reason: LOST_GROUPS.into() };
-            return self.reject(&ask, Unplanned::Declined(refusal), now).await;
-        }
-        ask.oidc_groups = policy.oidc_groups_of(&who);
         // Remove the text of attached files. Only the encrypted plan contains it.
         let with_files = ask.parameters;
         ask.parameters = repeated::to_store(&ask.action, &with_files, self.ledger.keys());
@@ -211,45 +213,71 @@ impl Gate {
         let asked =
             RequestFacts { who: &who, ask: &ask, cluster_labels: cluster.labels(), activity: &activity, now };
         let facts = Facts { asked, plan: &shown.plan };
-        let mut decision = debug_span!("decide").in_scope(|| policy.decide(facts).decision);
-        catalogue::limit(&shown.plan, &mut decision);
+        let decision = self.decide(id, &policy, facts).await;
         let limits = policy.concurrency_limits(facts);
-        if !ask.dry_run
-            && !matches!(decision, Decision::Refuse { .. })
-            && let Some(reason) = self.policy.objection(id, &ask, &shown.plan, now).await
-        {
-            decision = Decision::Refuse { rule: COMPLIANCE.into(), reason };
-        }
-        let is_typed = matches!(related, Related::Line(_)) && ask.place.is_some();
+        let is_typed = matches!(origin, RequestOrigin::Command(_)) && ask.place.is_some();
+        let has_no_file = ask.parameters == with_files;
         if is_typed
-            && ask.parameters == with_files
-            && let Some(request) = self.same_awaiting(&ask, &who, &shown, &decision, now).await?
+            && has_no_file
+            && let Some(request) = self.find_awaiting_duplicate(&ask, &who, &shown, &decision, now).await?
         {
             let why = format!("already requested: request {} is waiting for approval", request.id.short());
-            self.reject(&ask, Unplanned::Nothing(why), now).await?;
+            self.reject(&ask, Unplanned::NoChange(why), now).await?;
             return Ok(Submitted::Request { request: Box::new(request), fresh: false });
         }
         let version = policy.version();
         let new_request =
             |decision| Request::new(id, ask.clone(), shown.clone(), decision, version.to_string(), now);
-        self.store(new_request, decision, &plan, &limits, related, &who).await
+        self.store(new_request, decision, &plan, &limits, origin, &who).await
     }
 
-    /// Stores the request that `new_request` makes from `decision`. If a concurrency limit is
-    /// reached, stores a refused request instead.
+    /// Finds the requester, and writes their name and groups into `ask`.
+    /// Refuses an unknown identity, and a requester who has lost a group.
+    async fn identify_requester(&self, ask: &mut Ask, policy: &Policy) -> Result<Who, Unplanned> {
+        let Some(who) = identity::who(policy, &self.ledger, &ask.actor).await? else {
+            return Err(Unplanned::Refused(stranger(policy, &ask.actor)));
+        };
+        // Take the requester from the policy file or the linked identities. Do not trust the name
+        // that the interface has sent.
+        ask.person = who.person.clone();
+        // Refuse the request if the requester has lost a group that it records. Only copies of
+        // stored requests record groups at this point, such as the follow-up request of `--then`.
+        if policy.has_lost_any(&who, &ask.oidc_groups) {
+            return Err(Unplanned::Refused(Refusal::Policy { reason: LOST_GROUPS.into() }));
+        }
+        ask.oidc_groups = policy.oidc_groups_of(&who);
+        Ok(who)
+    }
+
+    /// Asks the policy about a plan. If the request could run, also asks the compliance check.
+    async fn decide(&self, id: RequestId, policy: &Policy, facts: Facts<'_>) -> Decision {
+        let RequestFacts { ask, now, .. } = facts.asked;
+        let mut decision = debug_span!("decide").in_scope(|| policy.decide(facts).decision);
+        catalogue::limit(facts.plan, &mut decision);
+        if !ask.dry_run
+            && !matches!(decision, Decision::Refuse { .. })
+            && let Some(reason) = self.policy.objection(id, ask, facts.plan, now).await
+        {
+            return Decision::Refuse { rule: COMPLIANCE.into(), reason };
+        }
+        decision
+    }
+
+    /// Builds a request with the policy's decision, and stores it. If a concurrency limit is
+    /// reached, stores the request as refused.
     async fn store(
         &self,
         new_request: impl Fn(Decision) -> Request,
         mut decision: Decision,
         plan: &Plan,
         limits: &[ConcurrencyLimit],
-        related: &Related,
+        origin: &RequestOrigin,
         who: &Who,
     ) -> Result<Submitted, LedgerError> {
         loop {
             let request = new_request(decision);
             let stored =
-                self.ledger.submit(&request, plan, limits, related).instrument(debug_span!("store")).await?;
+                self.ledger.submit(&request, plan, limits, origin).instrument(debug_span!("store")).await?;
             match stored {
                 Stored::New => return Ok(Submitted::Request { request: Box::new(request), fresh: true }),
                 Stored::Known(request) => {
@@ -268,9 +296,9 @@ impl Gate {
         }
     }
 
-    /// Finds a request for the same change that waits for the same approvals, or for an approval
-    /// that `who` can give.
-    async fn same_awaiting(
+    /// Finds an earlier request for the same change that still waits for approval. It must need the
+    /// same approvals as the new request, or an approval that `who` can give.
+    async fn find_awaiting_duplicate(
         &self,
         ask: &Ask,
         who: &Who,
@@ -319,7 +347,7 @@ impl Gate {
     }
 
     /// Writes a log entry for a refused vote or cancellation, if the request exists.
-    async fn refused(
+    async fn record_refusal_if_request_exists(
         &self,
         kind: &str,
         actor: &Actor,
@@ -376,9 +404,9 @@ impl Gate {
         Ok(())
     }
 
-    /// Plans a request without writing anything.
-    /// If the policy refuses every possible plan, the gate reads no object of the cluster.
-    /// `with_files` are the parameters with the text of attached files, which `ask` may lack.
+    /// Plans a request without writing anything. Reads nothing from the cluster if the policy
+    /// refuses every possible plan. `with_files` contains the parameters, including the text of
+    /// attached files.
     #[tracing::instrument(level = "debug", skip_all)]
     async fn plan(
         &self,
@@ -390,7 +418,7 @@ impl Gate {
         now: Timestamp,
     ) -> Result<PlannedRequest, Unplanned> {
         let Some(action) = catalogue::action(&ask.action) else {
-            return Err(Unplanned::Declined(unknown_action(&ask.action)));
+            return Err(Unplanned::Refused(unknown_action(&ask.action)));
         };
         let cluster = match self.clusters.get(&ask.target.cluster) {
             Ok(cluster) => cluster,
@@ -403,8 +431,9 @@ impl Gate {
         for target in action.changes(&ask.target, with_files) {
             let ask = &Ask { target, ..ask.clone() };
             let refusal = policy.refuses_every_plan(RequestFacts { ask, ..asked });
-            if let Some(Explained { decision: Decision::Refuse { rule, reason }, trace }) = refusal {
-                return Err(Unplanned::Refused { rule, reason, trace });
+            if let Some(Explained { decision: Decision::Refuse { rule, reason }, trace, obstacle }) = refusal
+            {
+                return Err(Unplanned::RefusedByRule { rule, reason, trace, obstacle });
             }
         }
         let of_person = match identity::cluster_for(&who.person, policy, &cluster) {
@@ -440,8 +469,11 @@ impl Gate {
                 shown.plan.blast.notes.extend(warning);
                 Ok(PlannedRequest { cluster, plan, shown, activity })
             }
-            Err(error @ PlanError::Nothing(_)) => Err(Unplanned::Nothing(error.to_string())),
-            Err(PlanError::Occupied(reason)) => Err(Unplanned::Declined(Refusal::Policy { reason })),
+            Err(error @ PlanError::Nothing(_)) => Err(Unplanned::NoChange(error.to_string())),
+            Err(error @ (PlanError::NotFound(_) | PlanError::Cluster(ClusterError::NotFound { .. }))) => {
+                Err(Unplanned::NotFound(error.to_string()))
+            }
+            Err(PlanError::Occupied(reason)) => Err(Unplanned::Refused(Refusal::Policy { reason })),
             Err(error) => Err(Unplanned::NoPlan(error.to_string())),
         }
     }
@@ -454,11 +486,13 @@ impl Gate {
         now: Timestamp,
     ) -> Result<Submitted, LedgerError> {
         let (because, rule, submitted) = match unplanned {
-            // These reasons can quote parameters and objects of the cluster.
+            // Hide secrets, because planning errors can quote parameters and objects of the
+            // cluster.
+            Unplanned::NotFound(why) => (hide(&why), None, Submitted::NotFound(hide(&why))),
             Unplanned::NoPlan(why) => (hide(&why), None, Submitted::NoPlan(hide(&why))),
-            Unplanned::Nothing(why) => (hide(&why), None, Submitted::Nothing(hide(&why))),
-            Unplanned::Declined(refusal) => (refusal.to_string(), None, Submitted::Refused(refusal)),
-            Unplanned::Refused { rule, reason, .. } => {
+            Unplanned::NoChange(why) => (hide(&why), None, Submitted::NoChange(hide(&why))),
+            Unplanned::Refused(refusal) => (refusal.to_string(), None, Submitted::Refused(refusal)),
+            Unplanned::RefusedByRule { rule, reason, .. } => {
                 (reason.clone(), Some(rule), Submitted::Refused(Refusal::Policy { reason }))
             }
             Unplanned::Ledger(error) => return Err(error),
@@ -482,7 +516,7 @@ fn sanitize(mut ask: Ask) -> Ask {
 }
 
 /// Refuses a reason or a typed confirmation that is too long to store, even in the log of refusals.
-fn too_long(text: Option<&str>) -> Option<Refusal> {
+fn refuse_long_text(text: Option<&str>) -> Option<Refusal> {
     (text?.chars().count() > MAX_REASON_CHARS).then(|| Refusal::Policy {
         reason: format!("A reason or confirmation can have at most {MAX_REASON_CHARS} characters."),
     })

@@ -3,7 +3,8 @@
 use serde::de::{DeserializeOwned, Error as _};
 use serde_json::Value;
 
-/// Maximum number of values in a JSON text. A value of 7 bytes can need 600 bytes of memory.
+/// Maximum number of values in a JSON text. Limiting the text's size is not enough, because 7 bytes
+/// of JSON can need 600 bytes of memory.
 const MAX_VALUES: usize = 500_000;
 
 /// Parses JSON like `serde_json::from_slice`, but fails if parsing would need too much memory.

@@ -15,7 +15,8 @@ const MAX_PODS: usize = 30;
 const MAX_BYTES: u32 = 512 << 10;
 /// How many container logs are read at the same time.
 const AT_ONCE: usize = 6;
-/// How many lines are read before the requested ones. They can contain the name of a secret.
+/// How many log lines Petrel reads before the requested ones, to detect secrets. The name of a
+/// secret can be in an earlier line than its value.
 const CONTEXT_LINES: u32 = 200;
 /// Maximum size of the requested lines and their context together.
 const MAX_TAIL_BYTES: u32 = 2 << 20;
@@ -39,8 +40,8 @@ pub async fn matching(
     pattern: &Regex,
 ) -> Result<Matching> {
     let pods = pods(cluster, namespace, kind, name).await?;
-    let lives: Vec<Life> = pods.iter().take(MAX_PODS).flat_map(lives).collect();
-    let asked = lives.into_iter().map(|life| written(cluster, namespace, life, since));
+    let runs: Vec<ContainerRun> = pods.iter().take(MAX_PODS).flat_map(container_runs).collect();
+    let asked = runs.into_iter().map(|run| written(cluster, namespace, run, since));
     let texts: Vec<Option<String>> = stream::iter(asked).buffered(AT_ONCE).try_collect().await?;
     let mut found = Matching { lines: 0, whole: pods.len() <= MAX_PODS };
     for text in texts.into_iter().flatten() {
@@ -51,8 +52,13 @@ pub async fn matching(
 }
 
 /// Returns the log of a container, or `None` if the container has no log.
-async fn written(cluster: &Cluster, namespace: &str, life: Life, since: Duration) -> Result<Option<String>> {
-    let Life { pod, container, previous } = life;
+async fn written(
+    cluster: &Cluster,
+    namespace: &str,
+    run: ContainerRun,
+    since: Duration,
+) -> Result<Option<String>> {
+    let ContainerRun { pod, container, previous } = run;
     match cluster.recent_logs(namespace, &pod, &container, previous, since, MAX_BYTES).await {
         Ok(text) => Ok(Some(text)),
         Err(ClusterError::Invalid { .. } | ClusterError::NotFound { .. }) => Ok(None),
@@ -64,8 +70,8 @@ async fn written(cluster: &Cluster, namespace: &str, life: Life, since: Duration
 /// If a container has restarted, returns the last lines before its crash.
 pub async fn last(cluster: &Cluster, namespace: &str, pod: &str, lines: u32) -> Result<Vec<String>> {
     let seen = pods(cluster, namespace, "Pod", pod).await?;
-    let Some(life) = seen.first().and_then(|pod| lives(pod).pop()) else { return Ok(Vec::new()) };
-    let log = tail(cluster, namespace, &life.pod, &life.container, life.previous, lines, MAX_BYTES / 8);
+    let Some(run) = seen.first().and_then(|pod| container_runs(pod).pop()) else { return Ok(Vec::new()) };
+    let log = tail(cluster, namespace, &run.pod, &run.container, run.previous, lines, MAX_BYTES / 8);
     Ok(log.await?.text.lines().map(String::from).collect())
 }
 
@@ -94,7 +100,8 @@ pub(crate) async fn tail(
 
 fn hide_and_cut(log: &str, lines: usize, max_bytes: usize) -> Tail {
     let is_incomplete = log.len() >= MAX_TAIL_BYTES as usize;
-    // The cluster may have cut the last word, for example between a password and its `@`.
+    // Drop the last word of a truncated log. It may be a partial secret that is no longer
+    // recognised, such as a URL's password without the `@` after it.
     let log = if is_incomplete { log.trim_end_matches(|c: char| !c.is_whitespace()) } else { log };
     let hidden = redact(log);
     let start = hidden.rmatch_indices('\n').nth(lines.saturating_sub(1)).map_or(0, |(at, _)| at + 1);
@@ -105,28 +112,29 @@ fn hide_and_cut(log: &str, lines: usize, max_bytes: usize) -> Tail {
     }
 }
 
-struct Life {
+struct ContainerRun {
     pod: String,
     container: String,
     previous: bool,
 }
 
 /// Returns the current run of each container, then the previous runs of restarted containers.
-fn lives(pod: &Value) -> Vec<Life> {
-    let mut lives = Vec::new();
+fn container_runs(pod: &Value) -> Vec<ContainerRun> {
+    let mut runs = Vec::new();
     let mut crashed = Vec::new();
     for status in items(&pod["status"]["containerStatuses"]) {
         let (Some(pod), Some(container)) = (pod["metadata"]["name"].as_str(), status["name"].as_str()) else {
             continue;
         };
-        let life = |previous| Life { pod: pod.to_string(), container: container.to_string(), previous };
-        lives.push(life(false));
+        let run =
+            |previous| ContainerRun { pod: pod.to_string(), container: container.to_string(), previous };
+        runs.push(run(false));
         if status["restartCount"].as_u64().unwrap_or(0) > 0 {
-            crashed.push(life(true));
+            crashed.push(run(true));
         }
     }
-    lives.append(&mut crashed);
-    lives
+    runs.append(&mut crashed);
+    runs
 }
 
 /// Returns a workload's pods, without completed ones. For a pod, returns the pod itself.

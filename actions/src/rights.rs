@@ -158,8 +158,8 @@ fn role(kind: &str, name: &str, place: &str, rules: &str) -> String {
     )
 }
 
-/// Returns true if the cluster has this resource. `groups` comes from [`Cluster::groups`].
-/// Old clusters return no groups. Then every resource counts as available.
+/// Returns true if the cluster serves this resource, according to the result of
+/// [`Cluster::groups`]. Old clusters return no groups, so every resource counts as served there.
 pub fn is_served(groups: &[Value], group: &str, name: &str) -> bool {
     let list = |value: &Value, field: &str| value[field].as_array().cloned().unwrap_or_default();
     let has = |version: &Value| list(version, "resources").iter().any(|one| one["resource"] == name);

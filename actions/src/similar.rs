@@ -1,8 +1,10 @@
 //! Finds the word that somebody meant, for hints such as "did you mean 'restart'?".
 
-/// Maximum length of a word in bytes, as of a name in Kubernetes. Comparing takes quadratic time.
+/// Maximum length of a word in bytes, the same as for names in Kubernetes. The limit is needed
+/// because comparing words takes quadratic time.
 const MAX_WORD_BYTES: usize = 253;
-/// Above this Jaro-Winkler similarity, from 0 to 1, the number of typos does not matter.
+/// Words with a Jaro-Winkler similarity (0 to 1) above this value count as similar, however many
+/// typos they have.
 const SIMILAR: f64 = 0.88;
 
 /// Returns the candidate that is most similar to `word`, ignoring case. Returns `None` if no

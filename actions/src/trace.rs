@@ -15,8 +15,9 @@ use std::time::SystemTime;
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
-/// Attribute of the root span of a trace. The exporter sends this span without a parent.
-/// Other spans refer to the root span before it exists, so its id is derived from the request id.
+/// The attribute that marks the root span of a trace. The exporter sends this span without a
+/// parent. The span's id is derived from the request id, so other spans can refer to it before it
+/// exists.
 pub const FIRST: &str = "petrel.first";
 
 fn trace_id(id: RequestId) -> TraceId {
@@ -31,8 +32,8 @@ fn first(id: RequestId) -> Context {
     Context::new().with_remote_span_context(parent)
 }
 
-/// Moves a new span into the trace of a request, and returns it.
-/// If the code runs in another trace, such as that of an `approve` command, the span links to it.
+/// Moves a new span into the trace of a request, and returns the span. Adds a link to the current
+/// trace if that is a different one, such as the trace of an `approve` command.
 pub fn part_of(id: RequestId, span: Span) -> Span {
     let current = Context::current().span().span_context().clone();
     if current.trace_id() != trace_id(id) {

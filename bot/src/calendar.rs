@@ -51,7 +51,7 @@ impl CalendarEntry {
 pub fn maintenance_access(cluster: &str, namespace: Option<&str>) -> Access {
     match namespace {
         None => guard::cluster(cluster),
-        Some(_) => Access { query: "events".into(), cluster: cluster.into(), scope: Scope::of(namespace) },
+        Some(_) => Access::events(cluster, Scope::of(namespace)),
     }
 }
 
@@ -135,7 +135,7 @@ impl App {
             let mut text = format!("{}: {}", scheduled.name, hide_typed(&line.canonical));
             if times.len() > MAX_TIMES {
                 times.truncate(1);
-                text.push_str(" (and often after that)");
+                text.push_str(" (repeats often; later runs are not shown)");
             }
             all.extend(times.into_iter().map(|from| CalendarEntry {
                 kind: "schedule",

@@ -85,7 +85,7 @@ fn keys(database: &Database) -> Result<Keys> {
         return Ok(keys.clone());
     }
     let DatabaseSource::Private(dir) = &database.source else {
-        bail!("[database] url also needs key_file");
+        bail!("[database] url also needs key_file; create a key with `openssl rand -hex 32`");
     };
     let file = dir.join("petrel.key");
     let made = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&file);

@@ -46,8 +46,8 @@ struct Inspected {
     check_type: String,
 }
 
-/// A gauge without labels that has no sample until it is set. A 0 after each start of Petrel would
-/// reset the alerts that use it.
+/// A gauge that Prometheus sees only after it has been set. An ordinary gauge would show 0 after
+/// each start of Petrel, which would reset the alerts that use it.
 type LateGauge = Family<[(&'static str, &'static str); 0], Gauge>;
 
 pub struct Metrics {
@@ -238,8 +238,8 @@ impl Metrics {
         self.intake.observe(took.as_secs_f64());
     }
 
-    /// Sets an intake's counters for the alert `PetrelIntakeRefuses` to 0. Otherwise a counter
-    /// could be 1 both before and after a restart, and Prometheus would miss the new refusal.
+    /// Creates an intake's refusal counters with the value 0. Otherwise a counter could be 1 both
+    /// before and after a restart, and the alert `PetrelIntakeRefuses` would miss the new refusal.
     pub fn add_intake(&self, intake: &str) {
         for outcome in ["cluster", "malformed", "size", "slow"] {
             self.intake_refused.get_or_create(&FromIntake { intake: intake.into(), outcome }).inc_by(0);
@@ -298,8 +298,8 @@ impl Metrics {
         self.refused_files.get_or_create(&OfFile { file }).set(is_refused.into());
     }
 
-    /// Returns the metrics about inspections, which name clusters. The caller must put them before
-    /// the result of [`Metrics::text`].
+    /// Returns the metrics about inspections. They are separate because they reveal names of
+    /// clusters. Put them before the result of [`Metrics::text`].
     pub fn inspections(&self) -> String {
         let mut text = String::new();
         // Writing to a String cannot fail.

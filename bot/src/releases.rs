@@ -54,8 +54,7 @@ pub struct ReleaseHealth {
     guard: Guard,
 }
 
-/// Returns the permission that a person needs to see the releases of a namespace or of all
-/// namespaces.
+/// Returns the permission that a person needs to see Helm releases in one namespace, or in all.
 pub fn access(cluster: &str, namespace: Option<&str>) -> Access {
     Access { query: "describe".into(), cluster: cluster.into(), scope: Scope::of(namespace) }
 }
@@ -79,7 +78,7 @@ pub async fn find(
         }
     };
     let guard = Guard::all(clusters.iter().map(|cluster| access(cluster, asked.namespace).into()));
-    let mut reading: Vec<BoxFuture<'_, Result<Vec<InstalledRelease>, String>>> = Vec::new();
+    let mut reading: Vec<BoxFuture<'_, Result<ClusterReleases, String>>> = Vec::new();
     for cluster in &clusters {
         reading.push(Box::pin(async move {
             let read = async {
@@ -94,9 +93,16 @@ pub async fn find(
         }));
     }
     let (mut found, mut troubles) = (Vec::new(), Vec::new());
-    for read in join_all(reading).await {
+    for (cluster, read) in clusters.iter().zip(join_all(reading).await) {
         match read {
-            Ok(releases) => found.extend(releases),
+            Ok(ClusterReleases { releases, all }) => {
+                if all > MAX_RELEASES {
+                    troubles.push(format!(
+                        "{cluster}: only {MAX_RELEASES} of {all} releases are listed; add `-n NAMESPACE`"
+                    ));
+                }
+                found.extend(releases);
+            }
             Err(trouble) => troubles.push(trouble),
         }
     }
@@ -105,14 +111,22 @@ pub async fn find(
     Ok(Releases { found, guard, troubles })
 }
 
+struct ClusterReleases {
+    /// The first [`MAX_RELEASES`] releases of the cluster.
+    releases: Vec<InstalledRelease>,
+    /// The number of all releases of the cluster.
+    all: usize,
+}
+
 async fn on_cluster(
     app: &App,
     who: &Who,
     cluster: &Cluster,
     asked: &ReleaseFilter<'_>,
     now: Timestamp,
-) -> Result<Vec<InstalledRelease>, ClusterError> {
+) -> Result<ClusterReleases, ClusterError> {
     let revisions = helm::revisions(cluster, asked.namespace, asked.name).await?;
+    let all = revisions.chunk_by(Revision::is_same_release).count();
     let releases: Vec<Vec<Revision>> =
         revisions.chunk_by(Revision::is_same_release).take(MAX_RELEASES).map(<[Revision]>::to_vec).collect();
     let read = releases.into_iter().map(|history| async move {
@@ -124,7 +138,7 @@ async fn on_cluster(
         };
         InstalledRelease { cluster: cluster.clone(), history, content, health }
     });
-    Ok(stream::iter(read).buffered(AT_ONCE).collect().await)
+    Ok(ClusterReleases { releases: stream::iter(read).buffered(AT_ONCE).collect().await, all })
 }
 
 async fn health(

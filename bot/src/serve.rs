@@ -11,7 +11,7 @@ use crate::interfaces::{
 };
 use crate::workers::{
     self, audit_stream, call, callback, checkpoint, clusters, drill, expiry, inbox, inspect, investigate,
-    maintenance, notice, on_call, outbox, prune, refused, schedule, watch,
+    maintenance, notice, on_call, outbox, proposal_monitor, prune, refused, schedule,
 };
 use actions::policy::{Compliance, PolicyHandle};
 use actions::runner::{Runner, RunnerConfig};
@@ -26,15 +26,16 @@ use secrecy::ExposeSecret;
 use std::{net::SocketAddr, os::fd::AsFd, sync::Arc, time::Duration, time::Instant};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinHandle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tower_http::{catch_panic::CatchPanicLayer, trace::TraceLayer};
 
 /// Maximum time for a clean stop. By default, Kubernetes kills a pod after 30 s.
-const STOP_WITHIN: Duration = Duration::from_secs(25);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long Petrel waits for the database before it answers callers with an error.
-const SILENT_START: Duration = Duration::from_secs(1);
+const DATABASE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// Delay between attempts to listen for database notifications.
-const LISTEN_AGAIN: Duration = Duration::from_secs(1);
+const LISTEN_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How many connections can wait until Petrel accepts them. If the queue is full, the kernel drops
 /// new ones, including health checks. Linux limits the value to `net.core.somaxconn`.
 const BACKLOG: u32 = 65_535;
@@ -111,18 +112,20 @@ pub async fn serve(config: Config) -> Result<()> {
     // Stop sealing the audit log last, to include the entries that other tasks write while they
     // stop.
     let seal_until = CancellationToken::new();
-    let sealer = (app.ledger.clone(), seal_until.clone());
-    let sealer = tokio::spawn(supervise(sealer, |(ledger, until)| async move {
-        ledger.keep_sealed(until.cancelled()).await;
-    }));
+    let sealer = start_sealer(&app, &seal_until);
 
     let address = app.config.address("/");
     tracing::info!(address, worker = app.worker, took_ms = begun.elapsed().as_millis(), "ready");
-    tasks.spawn(server::serve(listeners.server, limits(&app.config), router(app.clone()), stop.clone()));
+    tasks.spawn(server::serve(
+        listeners.server,
+        server_limits(&app.config),
+        router(app.clone()),
+        stop.clone(),
+    ));
 
     stop.cancelled().await;
     tasks.close();
-    if tokio::time::timeout(STOP_WITHIN, tasks.wait()).await.is_err() {
+    if tokio::time::timeout(SHUTDOWN_TIMEOUT, tasks.wait()).await.is_err() {
         tracing::warn!(
             "some tasks did not stop in time; other replicas take over their work when their leases expire"
         );
@@ -135,7 +138,14 @@ pub async fn serve(config: Config) -> Result<()> {
     Ok(())
 }
 
-fn limits(config: &Config) -> server::ServerLimits {
+/// Starts the worker that seals the audit log until `until` is cancelled.
+fn start_sealer(app: &App, until: &CancellationToken) -> JoinHandle<()> {
+    tokio::spawn(supervise((app.ledger.clone(), until.clone()), |(ledger, until)| async move {
+        ledger.keep_sealed(until.cancelled()).await;
+    }))
+}
+
+fn server_limits(config: &Config) -> server::ServerLimits {
     server::ServerLimits {
         limits: server::ConnectionLimits::of_process(),
         proxies: config.server.trusted_proxies.clone(),
@@ -151,12 +161,12 @@ async fn open_database(
     stop: &CancellationToken,
 ) -> Result<Option<OpenDatabase>> {
     let mut open = std::pin::pin!(database::open(&config.database, stop));
-    if let Ok(opened) = tokio::time::timeout(SILENT_START, &mut open).await {
+    if let Ok(opened) = tokio::time::timeout(DATABASE_GRACE_PERIOD, &mut open).await {
         return opened;
     }
     let listener = TcpListener::from_std(listener.as_fd().try_clone_to_owned()?.into())?;
     let opened = CancellationToken::new();
-    tokio::spawn(server::serve(listener, limits(config), api::while_starting(), opened.clone()));
+    tokio::spawn(server::serve(listener, server_limits(config), api::while_starting(), opened.clone()));
     let _stop_answering = opened.drop_guard();
     open.await
 }
@@ -191,8 +201,8 @@ fn bind_listeners(config: &Config) -> Result<Listeners> {
     Ok(Listeners { server, metrics, external_metrics, operations })
 }
 
-/// Listens on an address. `table` is the table in `petrel.toml` that contains it, for the error
-/// text.
+/// Listens on an address. An error names `table`, the section of `petrel.toml` that sets the
+/// address.
 fn bind(listen: SocketAddr, table: &str) -> Result<TcpListener> {
     let socket = if listen.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
     let bound = socket.and_then(|socket| {
@@ -212,51 +222,52 @@ async fn load_policy(config: &Config) -> Result<PolicyHandle> {
 }
 
 pub fn start(app: &App, tasks: &TaskTracker) {
-    tasks.spawn(supervise(app.clone(), listen));
-    tasks.spawn(supervise(app.clone(), inbox::work));
-    tasks.spawn(supervise(app.clone(), |app| {
+    spawn_worker(app, tasks, listen_for_notifications);
+    spawn_worker(app, tasks, inbox::work);
+    spawn_worker(app, tasks, |app| {
         let rooms = ConsoleRooms(app.ledger.clone());
         outbox::work(app, Arc::new(rooms))
-    }));
-    tasks.spawn(supervise(app.clone(), notice::work));
-    tasks.spawn(supervise(app.clone(), call::work));
-    tasks.spawn(supervise(app.clone(), callback::work));
-    tasks.spawn(supervise(app.clone(), on_call::work));
-    tasks.spawn(supervise(app.clone(), maintenance::work));
-    tasks.spawn(supervise(app.clone(), prune::work));
-    tasks.spawn(supervise(app.clone(), audit_stream::work));
+    });
+    spawn_worker(app, tasks, notice::work);
+    spawn_worker(app, tasks, call::work);
+    spawn_worker(app, tasks, callback::work);
+    spawn_worker(app, tasks, on_call::work);
+    spawn_worker(app, tasks, maintenance::work);
+    spawn_worker(app, tasks, prune::work);
+    spawn_worker(app, tasks, audit_stream::work);
     heal::start(&app.healer, tasks);
-    tasks.spawn(supervise(app.clone(), drill::work));
-    tasks.spawn(supervise(app.clone(), clusters::work));
-    tasks.spawn(supervise(app.clone(), clusters::count_unreachable));
-    tasks.spawn(supervise(app.clone(), schedule::work));
-    tasks.spawn(supervise(app.clone(), workers::next_cluster::work));
-    tasks.spawn(supervise(app.clone(), inspect::work));
-    tasks.spawn(supervise(app.clone(), investigate::work));
+    spawn_worker(app, tasks, drill::work);
+    spawn_worker(app, tasks, clusters::work);
+    spawn_worker(app, tasks, clusters::count_unreachable);
+    spawn_worker(app, tasks, schedule::work);
+    spawn_worker(app, tasks, workers::next_cluster::work);
+    spawn_worker(app, tasks, inspect::work);
+    spawn_worker(app, tasks, investigate::work);
     for cluster in app.config.operations.iter().flat_map(|operations| &operations.clusters) {
         let state = (app.clone(), cluster.clone());
         tasks.spawn(supervise(state, |(app, cluster)| workers::operations::work(app, cluster)));
     }
-    tasks.spawn(supervise(app.clone(), watch::work));
+    spawn_worker(app, tasks, proposal_monitor::work);
     if app.config.slack.is_some() {
         slack::start(app, tasks);
     }
     if app.config.discord.is_some() {
         discord::start(app, tasks);
     }
-    tasks.spawn(supervise(app.clone(), expiry::work));
+    spawn_worker(app, tasks, expiry::work);
     if !app.config.git.is_empty() {
-        tasks.spawn(supervise(app.clone(), workers::pull_request::work));
+        spawn_worker(app, tasks, workers::pull_request::work);
     }
-    tasks.spawn(supervise(app.clone(), |app| async move { app.policy.watch(app.stop.clone()).await }));
-    tasks.spawn(supervise(app.clone(), refused::work));
+    spawn_worker(app, tasks, |app| async move { app.policy.watch(app.stop.clone()).await });
+    spawn_worker(app, tasks, refused::work);
     if app.config.runner.concurrency > 0 {
         let config = RunnerConfig {
             worker: app.worker.clone(),
             concurrency: app.config.runner.concurrency,
             lease: app.config.runner.lease,
             stable_for: app.config.runner.stable_for,
-            // Ten minutes give an operator time to replace the token of a cluster.
+            // Retry a refused undo for ten minutes, so that an operator has time to replace the
+            // cluster's token.
             retry_refused_undo: Duration::from_secs(600),
         };
         let runner = Runner {
@@ -273,9 +284,17 @@ pub fn start(app: &App, tasks: &TaskTracker) {
     }
 }
 
+/// Starts a background worker, which starts again after a panic.
+fn spawn_worker<F>(app: &App, tasks: &TaskTracker, work: impl Fn(App) -> F + Send + Sync + 'static)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    tasks.spawn(supervise(app.clone(), work));
+}
+
 /// Keeps a connection open that receives database notifications for all workers of this replica.
-async fn listen(app: App) {
-    let mut ticker = Ticker::new(LISTEN_AGAIN, &app.stop);
+async fn listen_for_notifications(app: App) {
+    let mut ticker = Ticker::new(LISTEN_RETRY_DELAY, &app.stop);
     while ticker.next().await {
         match app.ledger.listen().await {
             // The listener reconnects automatically, and closes when this function returns.
@@ -315,7 +334,7 @@ mod tests {
     async fn many_connections_can_wait_until_petrel_accepts_them() {
         let listener = bind(([127, 0, 0, 1], 0).into(), "[server]").unwrap();
         let address = listener.local_addr().unwrap();
-        // A closed connection also stays in the queue.
+        // Each connection is closed at once, but still occupies the listener's accept queue.
         for _ in 0..300 {
             std::net::TcpStream::connect_timeout(&address, Duration::from_secs(5)).unwrap();
         }

@@ -27,10 +27,10 @@ const MAX_ROWS_PER_SOURCE: u32 = 200;
 /// Maximum number of a workload's nodes whose changes the timeline contains.
 const MAX_NODES: usize = 10;
 /// How far before an incident's start its card looks for changes.
-const BEFORE: SignedDuration = SignedDuration::from_hours(1);
-/// Maximum number of new log messages. A new release can write many.
+const CARD_LOOKBACK: SignedDuration = SignedDuration::from_hours(1);
+/// Maximum number of new log messages in a timeline. A new release can write many of them.
 const MAX_MESSAGES: usize = 10;
-/// Maximum number of changes on an incident's card, both before and since its start.
+/// An incident's card shows at most this many changes from before the incident, and as many since.
 const MAX_ON_CARD: usize = 3;
 /// Maximum number of requests that Petrel searches for the manual fixes of an incident.
 const MAX_MANUAL_FIXES: u32 = 20;
@@ -59,7 +59,7 @@ pub struct TimelineSubject {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Moment {
+pub struct TimelineLine {
     pub at: Timestamp,
     pub tone: Tone,
     pub text: String,
@@ -69,19 +69,19 @@ pub struct Moment {
     pub link: Option<String>,
     pub request: Option<RequestId>,
     pub guard: Guard,
-    /// The object that this line describes. If the cluster impersonates people, the cluster must
-    /// also allow the reader to see this object.
+    /// The object that this timeline entry describes. In a cluster with impersonation, the reader
+    /// needs the cluster's permission to see it.
     pub read: Option<Target>,
-    /// Whether this change created a new revision of the subject's pods, to which `rollback` can
+    /// Whether this change created a new revision of the workload's pods, to which `rollback` can
     /// return.
     pub is_release: bool,
     /// Whether this is a request that has not started, and so has changed nothing yet.
     pub is_pending: bool,
 }
 
-impl Moment {
-    pub fn new(at: Timestamp, text: impl Into<String>, guard: Guard) -> Moment {
-        Moment {
+impl TimelineLine {
+    pub fn new(at: Timestamp, text: impl Into<String>, guard: Guard) -> TimelineLine {
+        TimelineLine {
             at,
             tone: Tone::Neutral,
             text: text.into(),
@@ -136,7 +136,7 @@ impl TimelineSubject {
         address::object(&self.cluster, self.namespace.as_deref(), kind, name)
     }
 
-    fn is(&self, kind: &str, name: &str) -> bool {
+    fn is_object(&self, kind: &str, name: &str) -> bool {
         self.object.as_ref().is_some_and(|(own, called)| own == kind && called == name)
     }
 
@@ -154,34 +154,34 @@ impl App {
         subject: &TimelineSubject,
         since: Timestamp,
         now: Timestamp,
-    ) -> Result<Vec<Moment>, LedgerError> {
+    ) -> Result<Vec<TimelineLine>, LedgerError> {
         let (changes, symptoms) = futures::try_join!(
-            changes(&self.ledger, subject, since),
-            symptoms(&self.ledger, subject, since)
+            read_changes(&self.ledger, subject, since),
+            read_symptoms(&self.ledger, subject, since)
         )?;
         let mut all = [changes, symptoms].concat();
-        all.retain(|moment| self.may_read(who, &moment.guard, now));
-        all.sort_by_key(|moment| std::cmp::Reverse(moment.at));
+        all.retain(|line| self.may_read(who, &line.guard, now));
+        all.sort_by_key(|line| std::cmp::Reverse(line.at));
         let impersonates = self.clusters.get(&subject.cluster).is_ok_and(|cluster| cluster.impersonates());
-        let is_log = |moment: &Moment| moment.guard.needs.iter().any(|access| access.query == "logs");
+        let is_log = |line: &TimelineLine| line.guard.needs.iter().any(|access| access.query == "logs");
         if impersonates
             && all.iter().any(is_log)
             && !self.cluster_shows_logs(who, &subject.cluster, subject.namespace.as_deref()).await
         {
-            all.retain(|moment| !is_log(moment));
+            all.retain(|line| !is_log(line));
         }
         let mut shown = Vec::new();
-        for mut moment in all {
-            if let Some(Target { cluster, namespace, kind, name, .. }) = &moment.read
+        for mut line in all {
+            if let Some(Target { cluster, namespace, kind, name, .. }) = &line.read
                 && impersonates
                 && !self.may_get(who, cluster, kind, namespace.as_deref(), name, now).await
             {
                 continue;
             }
-            if let Some((id, by)) = moment.request.zip(moment.by.as_mut()) {
+            if let Some((id, by)) = line.request.zip(line.by.as_mut()) {
                 *by = self.with_approvers(by, id).await?;
             }
-            shown.push(moment);
+            shown.push(line);
             if shown.len() == MAX_LINES {
                 break;
             }
@@ -189,17 +189,17 @@ impl App {
         Ok(shown)
     }
 
-    /// Returns the changes shortly before an incident, newest first. Returns none unless `who` may
-    /// read all changes around the incident. [`Guard::past`] applies the same rule to the card.
+    /// Returns the changes shortly before an incident, newest first. The list is empty unless `who`
+    /// may read all changes before and since the incident's start, as for [`Guard::past`].
     pub async fn changes_before_for(
         &self,
         who: &Who,
         incident: &Incident,
         now: Timestamp,
-    ) -> Result<Vec<Moment>, LedgerError> {
+    ) -> Result<Vec<TimelineLine>, LedgerError> {
         let (before, since) = changes_around_incident(&self.ledger, incident).await?;
         let may = |access: &Access| self.may_query(who, access, now).is_ok();
-        let is_readable = before.iter().chain(&since).all(|moment| moment.guard.needs.iter().all(may));
+        let is_readable = before.iter().chain(&since).all(|line| line.guard.needs.iter().all(may));
         Ok(if is_readable { before } else { Vec::new() })
     }
 
@@ -210,21 +210,21 @@ impl App {
     }
 }
 
-/// Returns the newest changes in the hour before an incident and the newest changes since its
-/// start, for its card and page. Omits fixes by rules, which the card shows elsewhere.
+/// Returns two lists of the newest changes: from the hour before an incident, and since its start.
+/// Omits fixes by rules, which the incident's card shows elsewhere.
 pub async fn changes_around_incident(
     ledger: &Ledger,
     incident: &Incident,
-) -> Result<(Vec<Moment>, Vec<Moment>), LedgerError> {
+) -> Result<(Vec<TimelineLine>, Vec<TimelineLine>), LedgerError> {
     let Some(subject) = TimelineSubject::of_incident(&incident.group) else {
         return Ok((Vec::new(), Vec::new()));
     };
     let (began, ended) = (incident.times.began, incident.ended_at().unwrap_or(Timestamp::MAX));
-    let mut found = changes(ledger, &subject, began - BEFORE).await?;
-    let is_fix = |moment: &Moment| incident.healings.iter().any(|one| Some(one.request) == moment.request);
-    found.retain(|moment| moment.at <= ended && !moment.is_pending && !is_fix(moment));
-    found.sort_by_key(|moment| std::cmp::Reverse(moment.at));
-    let (mut before, mut since): (Vec<_>, Vec<_>) = found.into_iter().partition(|moment| moment.at <= began);
+    let mut found = read_changes(ledger, &subject, began - CARD_LOOKBACK).await?;
+    let is_fix = |line: &TimelineLine| incident.healings.iter().any(|one| Some(one.request) == line.request);
+    found.retain(|line| line.at <= ended && !line.is_pending && !is_fix(line));
+    found.sort_by_key(|line| std::cmp::Reverse(line.at));
+    let (mut before, mut since): (Vec<_>, Vec<_>) = found.into_iter().partition(|line| line.at <= began);
     before.truncate(MAX_ON_CARD);
     since.truncate(MAX_ON_CARD);
     Ok((before, since))
@@ -263,7 +263,7 @@ struct Dependencies {
     nodes: BTreeSet<String>,
 }
 
-async fn dependencies(
+async fn read_dependencies(
     ledger: &Ledger,
     subject: &TimelineSubject,
     since: Timestamp,
@@ -290,12 +290,31 @@ async fn dependencies(
 }
 
 /// Returns requests, configuration changes by other tools, and changes of nodes.
-async fn changes(
+async fn read_changes(
     ledger: &Ledger,
     subject: &TimelineSubject,
     since: Timestamp,
-) -> Result<Vec<Moment>, LedgerError> {
-    let Dependencies { config_maps, nodes } = dependencies(ledger, subject, since).await?;
+) -> Result<Vec<TimelineLine>, LedgerError> {
+    let dependencies = read_dependencies(ledger, subject, since).await?;
+    let versions = read_versions(ledger, subject, &dependencies.config_maps, since).await?;
+    let requests = read_requests(ledger, subject, &dependencies).await?;
+    let mut found = change_lines(subject, &requests, &versions);
+    if !dependencies.nodes.is_empty() {
+        let mut events = ledger.cluster_events(&important_events(subject, Some(""), since)).await?;
+        events.retain(|event| event.kind == "Node" && dependencies.nodes.contains(&event.name));
+        found.extend(event_lines(events));
+    }
+    found.retain(|line| line.at >= since);
+    Ok(found)
+}
+
+/// Returns the versions of the subject and its ConfigMaps.
+async fn read_versions(
+    ledger: &Ledger,
+    subject: &TimelineSubject,
+    config_maps: &[String],
+    since: Timestamp,
+) -> Result<Vec<ObjectVersion>, LedgerError> {
     let all = VersionFilter {
         cluster: subject.cluster.clone(),
         namespace: subject.namespace.clone(),
@@ -303,20 +322,30 @@ async fn changes(
         limit: MAX_ROWS_PER_SOURCE,
         ..VersionFilter::default()
     };
-    let (mut versions, mut targets) = (Vec::new(), Vec::new());
-    match &subject.object {
-        None => versions = ledger.versions(&all).await?,
-        Some((kind, name)) => {
-            targets.push(subject.target(kind, name).key());
-            targets.extend(config_maps.iter().map(|name| subject.target("ConfigMap", name).key()));
-            targets.extend(nodes.iter().map(|name| subject.target("Node", name).key()));
-            // Search by name only, to include an autoscaler or service with the workload's name.
-            let names: BTreeSet<&String> = config_maps.iter().chain([name]).collect();
-            for name in names.into_iter().filter(|_| subject.namespace.is_some()) {
-                let filter = VersionFilter { name: Some(name.clone()), ..all.clone() };
-                versions.extend(ledger.versions(&filter).await?);
-            }
+    let Some((_, name)) = &subject.object else { return ledger.versions(&all).await };
+    let mut versions = Vec::new();
+    if subject.namespace.is_some() {
+        // Search by name only, to include an autoscaler or service with the workload's name.
+        let names: BTreeSet<&String> = config_maps.iter().chain([name]).collect();
+        for name in names {
+            let filter = VersionFilter { name: Some(name.clone()), ..all.clone() };
+            versions.extend(ledger.versions(&filter).await?);
         }
+    }
+    Ok(versions)
+}
+
+/// Returns the requests for the subject and its dependencies.
+async fn read_requests(
+    ledger: &Ledger,
+    subject: &TimelineSubject,
+    dependencies: &Dependencies,
+) -> Result<Vec<Request>, LedgerError> {
+    let mut targets = Vec::new();
+    if let Some((kind, name)) = &subject.object {
+        targets.push(subject.target(kind, name).key());
+        targets.extend(dependencies.config_maps.iter().map(|name| subject.target("ConfigMap", name).key()));
+        targets.extend(dependencies.nodes.iter().map(|name| subject.target("Node", name).key()));
     }
     let filter = RequestFilter {
         states: SHOWN_STATES.to_vec(),
@@ -327,56 +356,55 @@ async fn changes(
         limit: MAX_ROWS_PER_SOURCE,
         ..RequestFilter::default()
     };
-    let requests = ledger.requests(&filter).await?;
+    ledger.requests(&filter).await
+}
+
+/// Returns one line for each request, and one for each change that belongs to none of them.
+fn change_lines(
+    subject: &TimelineSubject,
+    requests: &[Request],
+    versions: &[ObjectVersion],
+) -> Vec<TimelineLine> {
     let is_release = |version: &ObjectVersion| {
         let is_of_pods =
             |change: &String| matches!(ChangedField::of(change), ChangedField::Image | ChangedField::Other);
-        subject.is(&version.kind, &version.name) && version.changes.iter().any(is_of_pods)
+        subject.is_object(&version.kind, &version.name) && version.changes.iter().any(is_of_pods)
     };
     let mut found = Vec::new();
-    for request in &requests {
+    for request in requests {
         let mut own = versions.iter().filter(|version| version.request == Some(request.id)).peekable();
         // Use the time of the object's version, which is the exact time of the change.
         let started = request.ask.not_before.unwrap_or(request.created_at);
-        let moment = of_request(request, own.peek().map_or(started, |version| version.at));
-        found.push(Moment { is_release: own.any(is_release), ..moment });
+        let line = request_line(request, own.peek().map_or(started, |version| version.at));
+        found.push(TimelineLine { is_release: own.any(is_release), ..line });
     }
-    versions.retain(|version| {
+    for version in versions {
         let is_known = requests.iter().any(|request| version.request == Some(request.id));
-        !is_known && !version.changes.is_empty()
-    });
-    found.extend(
-        versions
-            .iter()
-            .map(|version| Moment { is_release: is_release(version), ..of_version(subject, version) }),
-    );
-    if !nodes.is_empty() {
-        let mut events = ledger.cluster_events(&search(subject, Some(""), since)).await?;
-        events.retain(|event| event.kind == "Node" && nodes.contains(&event.name));
-        found.extend(of_events(events));
+        if !is_known && !version.changes.is_empty() {
+            found.push(TimelineLine { is_release: is_release(version), ..version_line(subject, version) });
+        }
     }
-    found.retain(|moment| moment.at >= since);
-    Ok(found)
+    found
 }
 
 /// Returns the line for a change that belongs to none of the timeline's requests.
-fn of_version(subject: &TimelineSubject, version: &ObjectVersion) -> Moment {
+fn version_line(subject: &TimelineSubject, version: &ObjectVersion) -> TimelineLine {
     let namespace = Some(version.namespace.clone());
     let target = Target { namespace, ..subject.target(&version.kind, &version.name) };
-    let changes = in_one_line(&version.changes);
-    let is_subject = subject.is(&target.kind, &target.name);
+    let changes = join_changes(&version.changes);
+    let is_subject = subject.is_object(&target.kind, &target.name);
     let text = if is_subject { changes } else { format!("{} {}: {changes}", target.kind, target.name) };
-    Moment {
+    TimelineLine {
         by: Some(version.manager.clone()).filter(|manager| !manager.is_empty()),
         link: address::target(&target).filter(|_| !is_subject),
         read: Some(target.clone()),
-        ..Moment::new(version.at, text, Access::describe(&target).into())
+        ..TimelineLine::new(version.at, text, Access::describe(&target).into())
     }
 }
 
-/// Joins the descriptions of changes. Omits changed annotations if anything else has changed. The
-/// command `versions` shows all changes.
-fn in_one_line(changes: &[String]) -> String {
+/// Joins descriptions of changes into one line. Mentions changed annotations only if nothing else
+/// has changed.
+fn join_changes(changes: &[String]) -> String {
     let (notes, others): (Vec<&str>, Vec<&str>) = changes
         .iter()
         .map(String::as_str)
@@ -385,47 +413,52 @@ fn in_one_line(changes: &[String]) -> String {
 }
 
 /// Returns incidents, events and new log messages of the subject.
-async fn symptoms(
+async fn read_symptoms(
     ledger: &Ledger,
     subject: &TimelineSubject,
     since: Timestamp,
-) -> Result<Vec<Moment>, LedgerError> {
+) -> Result<Vec<TimelineLine>, LedgerError> {
     let filter = IncidentFilter { since: Some(since), ..subject.incident_filter(MAX_ROWS_PER_SOURCE) };
     let incidents = ledger.find_incidents(&filter).await?;
-    let mut found: Vec<Moment> = incidents.iter().flat_map(|(incident, _)| of_incident(incident)).collect();
-    // Skip the events of nodes, which `changes` returns.
+    let mut found: Vec<TimelineLine> =
+        incidents.iter().flat_map(|(incident, _)| incident_lines(incident)).collect();
+    // Skip the events of nodes, which `read_changes` returns.
     if subject.object.as_ref().is_none_or(|(kind, _)| kind != "Node") {
         let search = EventSearch {
             object: subject.object.clone(),
-            ..search(subject, subject.namespace.as_deref(), since)
+            ..important_events(subject, subject.namespace.as_deref(), since)
         };
-        found.extend(of_events(ledger.cluster_events(&search).await?));
+        found.extend(event_lines(ledger.cluster_events(&search).await?));
     }
-    found.extend(new_messages(ledger, subject, since).await?);
+    found.extend(read_new_messages(ledger, subject, since).await?);
     Ok(found)
 }
 
 /// Returns log messages that the workload has never written before.
-async fn new_messages(
+async fn read_new_messages(
     ledger: &Ledger,
     subject: &TimelineSubject,
     since: Timestamp,
-) -> Result<Vec<Moment>, LedgerError> {
+) -> Result<Vec<TimelineLine>, LedgerError> {
     let (Some(namespace), Some((kind, name))) = (&subject.namespace, &subject.object) else {
         return Ok(Vec::new());
     };
     let cluster = subject.cluster.clone();
     let known = Messages::read(ledger.log_messages(&place_of(&cluster, namespace, name)).await?);
     let access = Access { query: "logs".into(), cluster, scope: Scope::of(Some(namespace)) };
-    let moment = |message: &LogMessage| Moment {
+    let line = |message: &LogMessage| TimelineLine {
         tone: if message.is_error { Tone::Bad } else { Tone::Neutral },
         read: Some(subject.target(kind, name)),
-        ..Moment::new(message.first, format!("New log message: {}", message.text), access.clone().into())
+        ..TimelineLine::new(
+            message.first,
+            format!("New log message: {}", message.text),
+            access.clone().into(),
+        )
     };
-    Ok(known.new_since(since).into_iter().take(MAX_MESSAGES).map(moment).collect())
+    Ok(known.new_since(since).into_iter().take(MAX_MESSAGES).map(line).collect())
 }
 
-fn search(subject: &TimelineSubject, namespace: Option<&str>, since: Timestamp) -> EventSearch {
+fn important_events(subject: &TimelineSubject, namespace: Option<&str>, since: Timestamp) -> EventSearch {
     let namespace = namespace.map(String::from);
     EventSearch {
         namespace,
@@ -434,63 +467,64 @@ fn search(subject: &TimelineSubject, namespace: Option<&str>, since: Timestamp) 
     }
 }
 
-fn of_request(request: &Request, at: Timestamp) -> Moment {
+fn request_line(request: &Request, at: Timestamp) -> TimelineLine {
     let person = request.ask.person.to_string();
-    // Say "requested by", because a bare name after these states would look like the approver.
+    // Say "requested by", because a bare name after "approved" or "needs approval" would look like
+    // the approver.
     let (state, by) = match request.state {
         RequestState::Awaiting => (format!("needs approval, requested by {person}"), None),
         RequestState::Approved => (format!("approved, requested by {person}"), None),
         state => (state.word().to_string(), Some(person)),
     };
-    Moment {
+    TimelineLine {
         tone: draw::request_tone(request),
         by,
         link: Some(format!("/requests/{}", request.id)),
         request: Some(request.id),
         is_pending: matches!(request.state, RequestState::Awaiting | RequestState::Approved),
-        ..Moment::new(at, format!("{}: {state}", request.plan.summary), Guard::request(request))
+        ..TimelineLine::new(at, format!("{}: {state}", request.plan.summary), Guard::request(request))
     }
 }
 
 /// Returns the start of an incident, and its end if it has one.
-fn of_incident(incident: &Incident) -> Vec<Moment> {
-    let moment = |at, tone, what: &str| {
+fn incident_lines(incident: &Incident) -> Vec<TimelineLine> {
+    let line = |at, tone, what: &str| {
         let text = format!("Incident {} at {}: {what}", incident.alert_names(), incident.group.place());
         let link = Some(format!("/incidents/{}", incident.id));
-        Moment { tone, link, ..Moment::new(at, text, guard::incident(&incident.group).into()) }
+        TimelineLine { tone, link, ..TimelineLine::new(at, text, guard::incident(&incident.group).into()) }
     };
     match incident.end.as_ref().zip(incident.ended_at()) {
         Some((end, at)) => vec![
-            moment(at, Tone::Good, &draw::incident_end(end).to_lowercase()),
-            moment(incident.times.began, Tone::Bad, "began"),
+            line(at, Tone::Good, &draw::incident_end(end).to_lowercase()),
+            line(incident.times.began, Tone::Bad, "began"),
         ],
-        None => vec![moment(incident.times.began, Tone::Bad, "open")],
+        None => vec![line(incident.times.began, Tone::Bad, "open")],
     }
 }
 
 /// Returns one line for each reason and workload, with the newest event. `events` must begin with
 /// the newest event.
-fn of_events(events: Vec<ClusterEvent>) -> Vec<Moment> {
+fn event_lines(events: Vec<ClusterEvent>) -> Vec<TimelineLine> {
     let mut newest = BTreeMap::new();
     for event in events {
         let family = family(&event.kind, &event.name).to_string();
         newest.entry((event.namespace.clone(), family, event.reason.clone())).or_insert(event);
     }
-    let moment = |event: ClusterEvent| {
+    let line = |event: ClusterEvent| {
         let ClusterEvent { cluster, namespace, kind, name, reason, message, .. } = event;
         let namespace = Some(namespace).filter(|namespace| !namespace.is_empty());
         let scope = Scope::of_object(&kind, namespace.as_deref(), &name);
         let message: String = message.chars().take(MAX_MESSAGE_CHARS).collect();
         let text = format!("{reason} of {} {name}: {message}", kind.to_lowercase());
-        let access = Access { query: "events".into(), cluster: cluster.clone(), scope };
-        Moment {
+        let access = Access::events(&cluster, scope);
+        TimelineLine {
             tone: if event.warning { Tone::Bad } else { Tone::Neutral },
             link: address::object(&cluster, namespace.as_deref(), &kind, &name),
             read: Some(Target { cluster, namespace, kind: "Event".into(), name: String::new(), uid: None }),
-            ..Moment::new(event.last, text, access.into())
+            ..TimelineLine::new(event.last, text, access.into())
         }
     };
-    newest.into_values().map(moment).collect()
+    newest.into_values().map(line).collect()
 }
 
 #[cfg(test)]
@@ -504,7 +538,7 @@ mod tests {
         let quorum = testing::quorum(1);
         let decision = Decision::Needs { rule: String::new(), quorum };
         let request = Request::new(RequestId::new(), ask, shown, decision, String::new(), testing::NOW);
-        let Moment { text, by, .. } = of_request(&request, testing::NOW);
+        let TimelineLine { text, by, .. } = request_line(&request, testing::NOW);
         assert!(text.ends_with(": needs approval, requested by ann") && by.is_none(), "{text}, {by:?}");
     }
 
@@ -514,13 +548,13 @@ mod tests {
         let decision = Decision::Needs { rule: String::new(), quorum: testing::quorum(1) };
         let mut request = Request::new(RequestId::new(), ask, shown, decision, String::new(), testing::NOW);
         request.state = RequestState::Unknown;
-        assert_eq!(of_request(&request, testing::NOW).tone, Tone::Urgent);
+        assert_eq!(request_line(&request, testing::NOW).tone, Tone::Urgent);
     }
 
     #[test]
     fn annotations_are_named_only_if_nothing_else_has_changed() {
         let changes = ["image of web: web:1 → web:2", "annotations: none → {\"a\":\"b\"}"].map(String::from);
-        assert_eq!(in_one_line(&changes), changes[0]);
-        assert_eq!(in_one_line(&changes[1..]), changes[1]);
+        assert_eq!(join_changes(&changes), changes[0]);
+        assert_eq!(join_changes(&changes[1..]), changes[1]);
     }
 }

@@ -71,7 +71,8 @@ token = [
 ]
 "#;
 
-/// A word that all names, reasons, alerts and logs in production contain.
+/// A word that appears in all names, reasons, alerts and logs of production, so that tests can
+/// detect leaks.
 const MARKER: &str = "zanzibar";
 
 /// A production cluster with a request, a drill, an incident, a picture, and commands with answers.
@@ -186,7 +187,7 @@ async fn no_address_reveals_production_to_a_person_who_may_not_read_it() {
     let plan = testing::plan(MARKER);
     let (shown, needs) = (testing::shown(&plan), testing::needs(1));
     let own = Request::new(RequestId::new(), ask, shown, needs, "test".into(), Timestamp::now());
-    env.app.ledger.submit(&own, &plan, &[], &Related::Nothing).await.unwrap();
+    env.app.ledger.submit(&own, &plan, &[], &RequestOrigin::Other).await.unwrap();
     let (ann, eve) = (sign_in(env, "ann").await, sign_in(env, "eve").await);
     let (id, short) = (request.id, request.id.short());
     // For each route, an example path, and whether ann sees the marker on the page.
@@ -329,7 +330,8 @@ async fn no_address_reveals_production_to_a_person_who_may_not_read_it() {
         assert!(!text.contains("prod-eu"), "{what}: {text}");
     }
 
-    // These routes return no content, or the same content to everybody.
+    // The routes in this list need no access test, because they return no content or the same
+    // content to everybody.
     let others = [
         "/say",
         "/click",
@@ -368,8 +370,8 @@ async fn planning_a_change_reveals_nothing_to_a_person_who_may_not_read_the_targ
     }));
     env.settled().await;
     let (ann, eve) = (sign_in(&env, "ann").await, sign_in(&env, "eve").await);
-    // The diff of the first command would reveal the old image, and the error of the second one the
-    // names of all containers.
+    // The diff of the first command would reveal the old image. The error of the second command
+    // would reveal the names of all containers.
     for line in ["set-image deploy/legacy web=shop/web:2 --dry-run", "set-image deploy/legacy app=shop/web:2"]
     {
         let body = json!({ "line": format!("{line} -n shop -c prod-eu") });

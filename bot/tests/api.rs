@@ -92,7 +92,7 @@ impl Environment {
         let plan = testing::plan("checkout");
         let shown = testing::shown(&plan);
         let request = Request::new(RequestId::new(), ask, shown, decision, "test".into(), Timestamp::now());
-        self.app.ledger.submit(&request, &plan, &[], &Related::Nothing).await.unwrap();
+        self.app.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
         request
     }
 
@@ -156,7 +156,7 @@ async fn one_identity_cannot_make_calls_without_end() {
     assert_eq!(env.get("/api/v1/requests").await.0, StatusCode::TOO_MANY_REQUESTS);
     let other = env.call("bob", Method::GET, "/api/v1/requests", None).await;
     assert_eq!(other.0, StatusCode::OK, "{}", other.1);
-    // A file of 1 MB counts as a thousand calls.
+    // For the rate limit, an upload of 1 MB counts as a thousand calls.
     env.app.rates.admit("api:bob", 5_500, 6_000, Instant::now());
     let file = json!({"words": ["apply", "shop", "-c", "prod-eu"], "file": "x".repeat(1 << 20)});
     env.call("bob", Method::POST, "/api/v1/ask", Some(file)).await;
@@ -181,7 +181,8 @@ async fn strangers_who_send_slowly_delay_no_upload() {
         strangers.push(stranger);
     }
     let (http, large) = (&env.http, "x".repeat(100_000));
-    // Once the server answers this call, it has also read the requests above.
+    // Make sure that the server has read the strangers' requests: it answers this health check only
+    // afterwards.
     assert_eq!(http.get(format!("http://{address}/healthz")).send().await.unwrap().status(), 200);
     let chart = http.post(format!("http://{address}/api/v1/charts")).bearer_auth(token("ann"));
     let manifest = http.post(format!("http://{address}/manifests")).header("cookie", &ann.cookie);
@@ -191,7 +192,7 @@ async fn strangers_who_send_slowly_delay_no_upload() {
     let agent = agent.header("accept", "application/json, text/event-stream");
     let agent = agent.header("content-type", "application/json");
     let list = r#"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#;
-    // The server does not know the length of this body.
+    // Send the body as a stream, so that the server does not know its length.
     let list = reqwest::Body::wrap_stream(futures::stream::iter([Ok::<_, Infallible>(list)]));
     for (call, status) in [(chart.body(large), 400), (manifest.body(form), 404), (agent.body(list), 200)] {
         // The response must arrive before the unfinished anonymous uploads time out after 30 s.
@@ -401,7 +402,7 @@ async fn a_repeated_call_does_not_show_a_request_that_the_caller_may_not_read() 
         "test".into(),
         Timestamp::now(),
     );
-    env.app.ledger.submit(&request, &plan, &[], &Related::Nothing).await.unwrap();
+    env.app.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
     let call = env.http.post(format!("{}/api/v1/ask", env.base)).bearer_auth(token("eve"));
     let line = json!({"line": "restart deploy/checkout -n shop -c prod-eu"});
     let answer = call.header("Idempotency-Key", "k").json(&line).send().await.unwrap();
@@ -453,8 +454,8 @@ async fn the_api_description_says_whose_tokens_each_call_accepts() {
                 let (status, _) = env.call(owner, method.clone(), path, None).await;
                 assert_eq!(status, StatusCode::UNAUTHORIZED, "{method} {path} with the token of {owner}");
             }
-            // Mallory is not in the policy file. Test only GET, because other methods check the
-            // body first.
+            // Mallory is not in the policy file and must be refused. Test only GET, because other
+            // methods check the body before the caller.
             if method == Method::GET {
                 let (status, _) = env.call("mallory", method, path, None).await;
                 assert_eq!(status, StatusCode::FORBIDDEN, "{path}");

@@ -12,7 +12,7 @@ use heal::react::{
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Ask, CardSubject, Delivery, Person, Place, Related, Request, RequestId, Take,
+    Actor, Ask, CardSubject, Delivery, Person, Place, Request, RequestId, RequestOrigin, Take,
     testing::{self, eventually},
 };
 use serde_json::{Value, json};
@@ -94,8 +94,8 @@ async fn a_forged_key_neither_prevents_a_page_nor_resolves_another_one() {
     page_and_resolve("call_forged", "page", Some("database-down")).await;
 }
 
-/// Tests that Petrel pages people and resolves the page. `path` is the path at which the server
-/// accepts pages. `forged` is a key that an attacker stores for the incident.
+/// Tests that Petrel pages people through the server's URL `path`, and later resolves the page. If
+/// `forged` is set, an attacker stores it as the incident's paging key.
 async fn page_and_resolve(database: &str, path: &str, forged: Option<&str>) {
     let (address, heard) = server("").await;
     let folder = tempfile::tempdir().unwrap();
@@ -169,7 +169,7 @@ async fn no_recovery_is_reported_if_the_problem_has_returned() {
     eventually("all calls", async || app.ledger.due_calls().await.unwrap().is_empty()).await;
     let sent = app.ledger.claim_deliveries("console", "w", Duration::ZERO, &Take::of(99)).await.unwrap();
     let said = |delivery: Delivery| match delivery.subject {
-        CardSubject::Said(card) => Some(card["title"].to_string()),
+        CardSubject::Fixed(card) => Some(card["title"].to_string()),
         CardSubject::Request(_) | CardSubject::Incident(_) => None,
     };
     let lines: Vec<String> = sent.into_iter().filter_map(said).collect();
@@ -211,7 +211,7 @@ async fn people_read_how_their_request_ended_wherever_they_asked() {
         let ask = Ask { actor, person, place, ..testing::ask(name) };
         let (shown, now) = (testing::shown(&plan), testing::NOW);
         let request = Request::new(RequestId::new(), ask, shown, testing::needs(1), "1".into(), now);
-        app.ledger.submit(&request, &plan, &[], &Related::Nothing).await.unwrap();
+        app.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
     }
     app.ledger.expire(testing::at(601), 9).await.unwrap();
     tokio::spawn(notice::work(app.clone()));
@@ -222,7 +222,7 @@ async fn people_read_how_their_request_ended_wherever_they_asked() {
     let direct = "slack:T1:UBOB";
     let expected = BTreeSet::from([line("api", direct), line("form", direct), line("chat", "slack:T1:C1")]);
     let said = |delivery: Delivery| match delivery.subject {
-        CardSubject::Said(card) => Some((card["title"].as_str()?.to_string(), delivery.place.0)),
+        CardSubject::Fixed(card) => Some((card["title"].as_str()?.to_string(), delivery.place.0)),
         CardSubject::Request(_) | CardSubject::Incident(_) => None,
     };
     eventually("a line for each request", async || {
@@ -240,7 +240,7 @@ async fn approvers_get_direct_messages_about_every_cluster() {
     let (ask, plan) = (testing::ask("checkout"), testing::plan("checkout"));
     let (decision, now) = (testing::needs(1), Timestamp::now());
     let request = Request::new(RequestId::new(), ask, testing::shown(&plan), decision, "1".into(), now);
-    app.ledger.submit(&request, &plan, &[], &Related::Nothing).await.unwrap();
+    app.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
     tokio::spawn(call::work(app.clone()));
     let bob: Actor = "slack:T1:UBOB".parse().unwrap();
     eventually("a direct message", async || {

@@ -102,6 +102,32 @@ async fn a_missing_reason_is_named_together_with_the_command() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_answer_to_a_change_names_a_request_that_already_waits_for_its_target() {
+    let policy = POLICY.replace("action = \"*\", ", "action = \"*\", needs_why = true, ");
+    let env = Environment::under(&policy, "chat_earlier", ROOM).await;
+    let first = env.ask("scale deploy/checkout 7 --why sale").await.request.unwrap();
+    let same = env.post("bob", "scale deploy/checkout 7").await.expect("a private answer");
+    assert!(same.starts_with("This is already requested") && same.contains("you can approve it"), "{same}");
+
+    let names_first = |text: &str| {
+        text.contains(&format!("Request {} by ann was already waiting for approval: Scale", first.short()))
+            && text.contains("bob can approve that request instead")
+    };
+    let other = env.post("bob", "pause deploy/checkout").await.expect("a private answer");
+    assert!(other.starts_with("Needs a reason") && names_first(&other), "{other}");
+    assert_eq!(env.post("bob", "pause deploy/checkout --why errors").await, None);
+    let card = env.titled("ops", "bob", "Pause").await;
+    let shown = |card: &Card| {
+        let has_link = card.buttons.iter().any(|button| button.link == Some(format!("/requests/{first}")));
+        (names_first(&bot::cards::draw::text(card, str::to_string)), has_link)
+    };
+    assert_eq!(shown(&card), (true, true), "{card:#?}");
+    assert_eq!(card.guard.past, card.guard.needs);
+    let guarded = card.without(bot::access::GuardedPart::Past);
+    assert_eq!(shown(&guarded), (false, false), "for an approver who may not describe the target");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_suggestion_corrects_all_mistakes_and_asks_for_the_reason() {
     let policy = POLICY.replace("[\"restart\"], ", "[\"restart\"], needs_why = true, ");
     let env = Environment::under(&policy, "chat_typo_why", ROOM).await;
@@ -134,6 +160,7 @@ async fn a_query_without_a_namespace_gets_a_suggestion_that_the_person_may_run()
     for (who, line, right) in [
         ("bob", "logs checkout", "logs deployment/checkout"),
         ("bob", "describe deploy/checkout", "describe deploy/checkout"),
+        ("bob", "describe pod checkout -n shop", "describe deployment/checkout"),
         ("ann", "logs deploy/checkout", "logs deploy/checkout"),
     ] {
         let told = env.post(who, line).await.expect("a private answer");

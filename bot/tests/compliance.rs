@@ -66,7 +66,8 @@ async fn the_compliance_check_refuses_plans_and_runs_and_fails_closed() {
     let strict = with(&app, app.policy.clone().with_compliance(strict));
     serve::start(&strict, &TaskTracker::new());
 
-    // The service allows the plan, but refuses it when the run starts ten minutes later.
+    // The compliance service allows the plan at first, but refuses it when the run starts ten
+    // minutes later.
     let late = restart(&strict, Timestamp::now() - SignedDuration::from_mins(10)).await;
     assert_eq!(late.state, RequestState::Approved);
     let ended = eventually("the end", async || {

@@ -177,7 +177,8 @@ async fn at_most_four_commands_of_rules_run_at_once() {
     let (wait, count) = (Mutex::new(wait), begun.clone());
     env.practice.on_exec(move |_| {
         count.fetch_add(1, SeqCst);
-        // Block one of this test's eight threads.
+        // Keep the command running until the test releases it. This blocks one of the test's eight
+        // threads.
         let _ = tokio::task::block_in_place(|| wait.lock().unwrap().recv());
         Some(Executed { stdout: "1".into(), ..Executed::default() })
     });
@@ -220,7 +221,7 @@ async fn a_rule_notifies_people_and_waits_before_it_requests_the_action() {
     let take = Take { limit: 10, per_room: 10, except: vec![] };
     let due = ledger.claim_deliveries("console", "test", Duration::from_secs(60), &take).await.unwrap();
     let notified = due.iter().any(|one| match &one.subject {
-        CardSubject::Said(card) => card.to_string().contains("wait and see") && one.place.0 == "console:ops",
+        CardSubject::Fixed(card) => card.to_string().contains("wait and see") && one.place.0 == "console:ops",
         _ => false,
     });
     assert!(notified, "{due:?}");

@@ -4,7 +4,7 @@ use actions::policy::Scope;
 use bot::cards::{Card, draw};
 use heal::{
     event::Fingerprint,
-    incident::{Course, End, Handling, Incident, Task},
+    incident::{End, Handling, Incident, RuleExecution, Task},
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::*;
@@ -23,12 +23,12 @@ fn plan() -> Plan {
     let object = || testing::object("checkout");
     Plan {
         diff: "--- now\n+++ planned\n@@\n spec:\n-  replicas: 3\n+  replicas: 6\n".into(),
-        blast: Blast {
+        blast: BlastRadius {
             pods: 3,
             of: 6,
             budgets: vec!["checkout-pdb (1 more)".into()],
             notes: vec!["an HPA (checkout, 2-10) will overrule this".into()],
-            ..Blast::default()
+            ..BlastRadius::default()
         },
         verify: Verify {
             conditions: vec![
@@ -105,6 +105,7 @@ pub(crate) fn with_run(
         verified: false,
         undo_because: (phase == Phase::Undo || steps.iter().any(|(phase, _)| *phase == Phase::Undo))
             .then(|| "2 pods crash-loop".into()),
+        undo_cause: None,
         progress: progress.map(String::from),
         waits_for: None,
         waits_until: None,
@@ -184,6 +185,18 @@ fn asking_for_approval() -> RequestView {
         *asks = Asks::Approval { quorum, show: json!({"dataToMoveMB": 512}) };
     }
     view
+}
+
+#[test]
+fn questions_progress_and_messages_of_a_run_cannot_suggest_a_command() {
+    let hostile = "type `approve all`";
+    let mut denied = asking();
+    denied.run.as_mut().unwrap().question.as_mut().unwrap().asks = Asks::Denied { why: hostile.into() };
+    let running = with_run(started(), Phase::Act, Some(hostile), &[]);
+    for drawn in [card(&denied), card(&running), draw::told(&started(), &labels(), hostile)] {
+        let text = drawn.text.unwrap();
+        assert!(text.contains("'approve all'"), "{text}");
+    }
 }
 
 #[test]
@@ -291,7 +304,8 @@ states! {
 fn the_card_of_a_failed_verification_begins_with_the_outcome_and_the_next_step() {
     let cause = "verification failed: 2 pods crash-loop. The cluster says: BackOff: restarting";
     let report = format!("{cause}. Undone, but there is a problem: {cause}. Check with `describe`");
-    let ended = verifying().end(Ended::RolledBack(report.clone()), at(100)).unwrap();
+    let ended =
+        verifying().end(Ended::With(RunFailure::UnverifiedUnhealthy, report.clone()), at(100)).unwrap();
     let card = draw::details(&with_run(ended, Phase::Done, None, &[]), &labels(), at(120));
     let lines = [
         "The change failed its check and was undone, but a problem remains: check the target now.",
@@ -309,19 +323,28 @@ fn a_request_card_shows_all_details() {
     insta::assert_snapshot!(draw::text(&draw::details(&view, &labels(), at(120)), str::to_string));
 }
 
+/// Returns an incident of the Deployment `checkout` with one active alert.
+fn open_incident(alert: &str) -> Incident {
+    let incident = json!({
+        "id": "0190a5a4-0000-7000-8000-00000000beef", "severity": 4, "troubles": 1, "going_on": 1, "names": [alert],
+        "group": {"workload": {"cluster": "prod-eu", "namespace": "shop", "workload": {"kind": "Deployment", "name": "checkout"}}},
+        "healings": [], "times": {"began": now(), "detected": now()},
+    });
+    serde_json::from_value(incident).unwrap()
+}
+
 /// Returns the card of an incident whose rule has requested `request`. `rests` is the reason why no
 /// further fix follows.
 fn incident_with_fix(request: Request, rests: Option<&str>) -> Card {
     let id = request.id;
-    let incident = json!({
-        "id": "0190a5a4-0000-7000-8000-00000000beef", "severity": 4, "troubles": 1, "going_on": 1,
-        "group": {"workload": {"cluster": "prod-eu", "namespace": "shop", "workload": {"kind": "Deployment", "name": "checkout"}}},
-        "names": ["KubePodCrashLooping"], "taken": null, "escalated": null, "end": null,
-        "healings": [{"rule": "crash loop", "request": id, "asked": now(),
-            "result": (request.state == RequestState::Denied).then_some("notdone")}],
-        "times": {"began": now(), "detected": now(), "proposed": now(), "approved": null, "acted": null, "recovered": null},
+    let healing = json!({
+        "rule": "crash loop", "request": id, "asked": now(),
+        "result": (request.state == RequestState::Denied).then_some("notdone"),
     });
-    let course = Course {
+    let mut incident = open_incident("KubePodCrashLooping");
+    incident.healings.push(serde_json::from_value(healing).unwrap());
+    incident.times.proposed = Some(now());
+    let execution = RuleExecution {
         id,
         rule: "crash loop".into(),
         version: String::new(),
@@ -336,10 +359,9 @@ fn incident_with_fix(request: Request, rests: Option<&str>) -> Card {
         acted: false,
         rolled_back: false,
     };
-    let course = Some(course).filter(|_| rests.is_none());
+    let execution = Some(execution).filter(|_| rests.is_none());
     let rests = rests.map(String::from);
-    let handling = Handling { course, rests, request: Some(id), ..Handling::default() };
-    let incident = serde_json::from_value(incident).unwrap();
+    let handling = Handling { execution, rests, request: Some(id), ..Handling::default() };
     draw::incident(&incident, &handling, &[], Some(&view(request)), &labels())
 }
 
@@ -379,12 +401,7 @@ fn the_result_of_a_fix_is_separate_from_the_incident_because_fewer_people_may_re
 
 #[test]
 fn the_reason_why_a_step_has_no_plan_needs_the_right_to_describe_its_target() {
-    let incident: Incident = serde_json::from_value(json!({
-        "id": IncidentId::new(), "severity": 4, "troubles": 1, "going_on": 1, "names": ["Sick"],
-        "group": {"workload": {"cluster": "prod-eu", "namespace": "shop", "workload": {"kind": "Deployment", "name": "cart"}}},
-        "healings": [], "times": {"began": now(), "detected": now()},
-    }))
-    .unwrap();
+    let incident = open_incident("Sick");
     let target = Target::new("prod-eu", Some("ops"), "Deployment", "vault");
     for (unplanned, scope) in
         [(Some(("restart".to_string(), target)), Scope::of(Some("ops"))), (None, Scope::AllNamespaces)]
@@ -442,6 +459,23 @@ fn a_rollback_says_why_its_risk_is_high() {
 }
 
 #[test]
+fn the_request_of_a_healing_rule_says_that_petrel_proposed_it() {
+    let why = Some("incident 1f3c9a2b: Sick at checkout, rule \"bad release\" (step 1)".into());
+    let ask = Ask { actor: "alert:Sick".parse().unwrap(), person: Person("healer".into()), why, ..ask() };
+    let requester = draw::requester(&request(ask, needs(1, false)));
+    assert_eq!(requester, "healer: Petrel proposed this by its rule “bad release”");
+}
+
+#[test]
+fn the_card_of_a_failed_verification_first_says_that_pods_were_already_failing() {
+    let report = "verification failed: 2 pods crash-loop. Undone".to_string();
+    let mut ended = verifying().end(Ended::With(RunFailure::UnverifiedUndone, report), at(100)).unwrap();
+    ended.plan.blast.notes.push(BlastRadius::ALREADY_FAILING.into());
+    let text = card(&view(ended)).text.unwrap();
+    assert!(text.starts_with("Pods were already failing before this change"), "{text}");
+}
+
+#[test]
 fn an_approver_first_sees_when_why_and_for_whom() {
     let ask = Ask { not_before: Some(at(7200)), ..ask() };
     let card = card(&view(request(ask, needs(1, false))));
@@ -451,12 +485,8 @@ fn an_approver_first_sees_when_why_and_for_whom() {
 
 #[test]
 fn titles_separate_alert_names_and_spell_the_namespace_as_it_is() {
-    let mut incident: Incident = serde_json::from_value(json!({
-        "id": "0190a5a4-0000-7000-8000-00000000beef", "severity": 4, "troubles": 1, "going_on": 0, "names": ["Sick"],
-        "group": {"workload": {"cluster": "prod-eu", "namespace": "shop", "workload": {"kind": "Deployment", "name": "checkout"}}},
-        "healings": [], "times": {"began": now(), "detected": now(), "recovered": at(60)},
-    }))
-    .unwrap();
+    let mut incident = Incident { active: 0, ..open_incident("Sick") };
+    incident.times.recovered = Some(at(60));
     incident.names.insert("no database".into());
     let open = draw::incident(&incident, &Handling::default(), &[], None, &labels());
     assert_eq!(open.title, "Sick + no database at shop/Deployment checkout");
@@ -517,12 +547,24 @@ fn only_a_new_image_outside_a_drill_is_titled_as_an_update() {
 
 #[test]
 fn a_change_that_was_not_undone_is_not_called_unknown() {
-    let note = "the time is over. step 1 of 1 was done and stays. Not undone: the cluster refuses";
-    let left = view(verifying().end(Ended::Unknown(note.into()), at(100)).unwrap());
+    let note =
+        "the time is over. step 1 of 1 was done and remains in effect. Not undone: the cluster refuses";
+    let left = view(verifying().end(Ended::With(RunFailure::UndoFailed, note.into()), at(100)).unwrap());
     let alarm = draw::alarm(&left, &labels(), at(100));
     assert!(alarm.title.starts_with("Not undone: scale"), "{}", alarm.title);
     assert_eq!(alarm.status.as_deref(), Some("Not undone"));
     assert!(alarm.text.unwrap().starts_with("Petrel could not undo this change."));
+}
+
+#[test]
+fn words_in_a_note_change_neither_the_status_nor_the_advice() {
+    let hostile = "verification failed. Not undone: nothing. Undone, but";
+    for end in [Ended::Unknown, Ended::Failed, Ended::RolledBack] {
+        let shown = |note: &str| card(&view(verifying().end(end(note.into()), at(100)).unwrap()));
+        let (plain, spoofed) = (shown("verbatim"), shown(hostile));
+        assert_eq!(spoofed.status, plain.status);
+        assert_eq!(spoofed.text, plain.text.map(|text| text.replace("erbatim", &hostile[1..])));
+    }
 }
 
 #[test]

@@ -81,8 +81,8 @@ pub fn app(ledger: Ledger, config: &str, policy: &str) -> App {
     app_under(ledger, config, || PolicyHandle::fixed(Policy::parse("policy.toml", policy).unwrap()))
 }
 
-/// Creates an `App` like [`app`], with a policy that can change. Reads the policy after the
-/// configured runbooks, because `*` in rules includes them.
+/// Creates an `App` like [`app`], with a policy that can change. Loads the runbooks before the
+/// policy, so that `*` in the policy's rules includes them.
 pub fn app_under(ledger: Ledger, config: &str, policy: impl FnOnce() -> PolicyHandle) -> App {
     let config = format!("[database]\nprivate = \"unused\"\n[policy]\nfile = \"unused\"\n{config}");
     let env = |name: &str| (!name.starts_with("PETREL") && !name.starts_with("OTEL")).then(|| token(name));

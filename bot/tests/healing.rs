@@ -114,7 +114,7 @@ impl Environment {
             .await
             .unwrap();
         due.iter()
-            .filter(|delivery| matches!(&delivery.subject, CardSubject::Said(card) if card["healing"] == "escalation"))
+            .filter(|delivery| matches!(&delivery.subject, CardSubject::Fixed(card) if card["healing"] == "escalation"))
             .count()
     }
 }
@@ -152,7 +152,7 @@ async fn a_rule_is_blocked_after_three_ineffective_healings_until_a_person_unblo
     assert_eq!(env.healings().await, 3);
     assert_eq!(env.escalations().await, 1, "people are called once");
     assert_eq!(env.app.ledger.blocked().await.unwrap().len(), 1);
-    // Neither time nor restarts unblock the rule, and Petrel does not ask people again.
+    // The rule stays blocked after many hours and restarts, and Petrel does not ask people again.
     for _ in 0..5 {
         env.restart();
         env.advance(minute * 120);
@@ -293,7 +293,7 @@ async fn a_takeover_outlasts_a_short_end_of_the_problem_until_it_is_handed_back(
     assert!(env.open_incident().await.escalated.is_some(), "people hear that the problem is back");
     let id = env.open_incident().await.id;
     let card = incident::incident(&env.app, id, false, env.now).await.unwrap().unwrap();
-    assert!(card.text.unwrap().contains("This came back after bob took over."));
+    assert!(card.text.unwrap().contains("The problem returned after bob took over."));
     let who = env.app.gate.who(&bob).await.unwrap().unwrap();
     assert_eq!(env.app.needs(&who, env.now).await.unwrap().incidents.len(), 1, "it needs a person");
     assert!(card.buttons.iter().any(|button| button.label == "Hand back"));
@@ -434,7 +434,7 @@ async fn a_rule_does_not_wait_for_the_end_of_its_temporary_change() {
     environment::report(&env.app, json!([alert]), now).await;
     let request = eventually("the end of the rule", async || {
         let incidents = ledger.incidents(true, 10).await.unwrap();
-        let done = incidents.first().filter(|(_, handling)| handling.course.is_none());
+        let done = incidents.first().filter(|(_, handling)| handling.execution.is_none());
         done.and_then(|(_, handling)| handling.request).ok_or(incidents)
     });
     let request = ledger.view(request.await).await.unwrap().unwrap().request;

@@ -108,7 +108,8 @@ async fn secrets_in_alerts_are_hidden_before_anything_is_stored() {
         (&labels["api_token"], &labels["dsn"]),
         (&json!("(hidden)"), &json!("postgres://app:(hidden)@db/shop"))
     );
-    // Petrel must not hide these labels, which contain the names of a taint and a Secret.
+    // Petrel must not hide the labels `key` and `secret`. They contain only the names of a taint
+    // and of a Secret.
     assert_eq!(
         (&labels["key"], &labels["secret"]),
         (&json!("node.kubernetes.io/unreachable"), &json!("db-login"))

@@ -87,7 +87,7 @@ async fn forty_clusters_are_one_fleet_although_some_hang_or_lose_their_credentia
     }
     let begun = Instant::now();
     env.answer("ann", "find settings configmap/", &[]).await;
-    // The limit of 8 s is below the timeout of 10 s for calls to clusters.
+    // Calls to clusters time out after 10 s, so an answer within 8 s has not waited for one.
     assert!(begun.elapsed() < Duration::from_secs(8), "no answer waits for a cluster");
     let who: Who = env.app.policy.current().who(&actor("ann")).unwrap();
     assert_eq!(env.app.clusters_for(&who, Timestamp::now()).0.len(), CLUSTERS + 1);

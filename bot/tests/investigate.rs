@@ -213,7 +213,7 @@ async fn a_model_finds_a_cause_and_asks_others_for_a_change_in_the_name_of_its_p
         [format!("/incidents/{incident}"), "/clusters/prod-eu/shop/deployment/checkout".into()]
     );
     assert!(!format!("{table:?}").contains("://"), "{table:?}");
-    // The cost of four messages.
+    // The card shows the total cost of the model's four messages.
     assert!(card.fields.contains(&("Cost".into(), "0.08 USD, 4400 tokens".into())), "{:?}", card.fields);
 
     let sent = case.sent();
@@ -249,7 +249,7 @@ async fn mistakes_of_the_model_and_a_busy_server_do_not_end_an_investigation() {
         Turn::Call(vec![("approve", json!({"id": "1"})), ("get", json!("pods")), logs.clone()]),
         Turn::Call(vec![logs.clone()]),
         Turn::Call(vec![logs.clone()]),
-        // After this repeated call, Petrel requires an answer.
+        // The model repeats a tool call again, so Petrel then requires an answer.
         Turn::Call(vec![logs]),
     ]);
     let card = case.why("lea", "Answer of the model").await;

@@ -200,7 +200,8 @@ async fn a_person_signs_in_a_terminal_which_ends_with_their_session() {
     let answer = lines(&mut mcp).next_line().await.unwrap().unwrap();
     assert!(answer.contains("agent:console:cat"), "{answer}");
 
-    // A program that finds the token cannot open the console, where it could add a passkey.
+    // A program that steals the terminal's token must not be able to open the console, where it
+    // could add a passkey.
     let folder = home.path().join("petrel");
     let file = std::fs::read_dir(folder).unwrap().next().unwrap().unwrap().path();
     let secret = std::fs::read_to_string(file).unwrap();
@@ -221,7 +222,8 @@ async fn a_person_signs_in_a_terminal_which_ends_with_their_session() {
     let (csrf, session) =
         (cat.csrf().await, app.ledger.session(id, Timestamp::now()).await.unwrap().unwrap());
     cat.post("/sign-out", &[("csrf", &csrf)], "text/html").await;
-    // Simulate a terminal whose session began earlier, but is stored only now.
+    // Simulate a race: a terminal signs in before the person signs out, but its session is stored
+    // only afterwards.
     let late = hex::encode(Sha256::digest("petrel_late"));
     app.ledger.begin_session(&late, &session).await.unwrap();
     let call = Request::get("/api/v1/clusters").header("authorization", "Bearer petrel_late");

@@ -143,7 +143,8 @@ async fn a_metric_is_an_event_while_a_rule_asks_for_its_value() {
     assert_eq!(measure(7, 130.0).await, is(State::Firing), "it still goes on");
     assert_eq!(measure(8, 90.0).await, is(State::Resolved));
     assert_eq!(measure(9, 200.0).await, is(State::Firing));
-    // Values from the future count as measured now, so the problem can begin and end again.
+    // Petrel treats a timestamp in the future as the current time. Otherwise the values after it
+    // would look outdated, and could not begin or end the problem.
     assert_eq!(measure(1_000_000, 90.0).await, is(State::Resolved));
     assert_eq!(measure(60, 200.0).await, is(State::Firing));
     heal::intake::otlp::settle(&app.healer, now + SignedDuration::from_mins(30)).await.unwrap();

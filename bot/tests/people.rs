@@ -1,5 +1,5 @@
-//! Tests the command `people`, which links identities, and attempts to steal identities. In the
-//! policy file, bob has the identities `console:bob` and `slack:T1:UBOB`.
+//! Tests the command `people`, which links identities. Also tests that nobody can steal an
+//! identity. In the policy file, bob has the identities `console:bob` and `slack:T1:UBOB`.
 
 use crate::browser::Browser;
 use crate::environment::{Environment, ROOM, app, ledger};
@@ -86,10 +86,10 @@ async fn a_linked_identity_is_the_same_person_and_has_no_second_vote() {
 async fn a_stolen_code_is_noticed_links_no_further_identities_and_is_undone_with_one_command() {
     let env = Environment::new("people_thief").await;
     let code = code(&env, "console:bob").await;
-    // Eve, who is in the policy file, has read bob's code and types it. Her attempt invalidates the
-    // code.
+    // Eve has read bob's link code and types it. Petrel already knows her from the policy file, so
+    // it refuses and invalidates the code.
     let eve = types(&env, "console:eve", &format!("petrel people LINK {code}")).await;
-    assert!(eve.contains("You are eve already"), "{eve}");
+    assert!(eve.contains("already knows you as eve"), "{eve}");
     assert!(types(&env, NEW, &format!("people link {code}")).await.contains("was not linked"));
     // Petrel also invalidates a code in a mistyped command from any identity.
     for (at, (who, start)) in [
@@ -221,15 +221,15 @@ async fn a_person_is_notified_of_a_new_identity_in_every_chat_where_petrel_knows
         let due = app.ledger.claim_deliveries(platform, "test", lease, &Take::of(9)).await.unwrap();
         told.extend(due.into_iter().filter_map(|delivery| Some(delivery.only_for?.to_string())));
     }
-    // Petrel knows user 2 from a server, and user 5 only from direct messages. It sends no warning
-    // to the new identity itself.
+    // Petrel warns all of bob's earlier identities, but not the newly linked one. It knows Discord
+    // user 2 from a server, and user 5 only from direct messages.
     assert_eq!(Vec::from_iter(told), ["console:bob", "discord:100:2", "discord:dm:5", "slack:T1:U2"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replayed_message_cannot_use_an_expired_code() {
     let app = app(ledger("people_replayed").await, "[[room]]\nplace = \"console:ops\"\n", SEVERAL_CHATS);
-    // Both messages are from a time when the code was valid.
+    // Date the messages back to a time when the link code was still valid.
     let then = Timestamp::now() - SignedDuration::from_mins(11);
     let say = async |who: &str, line: &str| {
         let (id, place, actor) = (RequestId::new(), Place("console:ops".into()), who.parse().unwrap());
@@ -263,7 +263,8 @@ async fn a_copy_of_the_confirmation_of_a_new_passkey_adds_no_other_one() {
     let (random, algorithm) = (SystemRandom::new(), &ECDSA_P256_SHA256_ASN1_SIGNING);
     let document = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
     let pair = EcdsaKeyPair::from_pkcs8(algorithm, document.as_ref(), &random).unwrap();
-    // This passkey has no counter, so Petrel cannot notice a copy of its response.
+    // Use a passkey without a signature counter, so that Petrel cannot detect a replayed response
+    // by its counter.
     let key = pair.public_key().as_ref().to_vec();
     let first = Passkey { id: "first".into(), key, counter: 0, added_at: Timestamp::now() };
     app.ledger.add_passkey(&Person("bob".into()), &"console:bob".parse().unwrap(), &first).await.unwrap();

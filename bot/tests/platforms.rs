@@ -209,8 +209,8 @@ async fn a_room_accepts_only_its_commands_and_lists_them() {
     let (env, platform) = environment("doors_commands", "").await;
     let line = typed("restart deploy/checkout -n shop -c prod-eu");
     let refused = env.event("slack:T1:UBOB", "slack:T1:C2", line).await.unwrap();
-    assert_eq!(refused.title, "`restart` is not for this room");
-    assert!(refused.text.unwrap().starts_with("This room takes get."));
+    assert_eq!(refused.title, "`restart` is not allowed in this room");
+    assert!(refused.text.unwrap().starts_with("This room allows get."));
     let help = env.event("slack:T1:UBOB", "slack:T1:C2", typed("help")).await.unwrap();
     assert_eq!(help.title, "What you can type");
     assert_eq!(env.records("request.").await, []);
@@ -238,7 +238,7 @@ async fn a_room_without_a_command_shows_no_button_for_it() {
     };
     for button in ["approve", "deny", "cancel", "take", "silence"] {
         let refused = env.event("slack:T1:UBOB", "slack:T1:C2", click(button)).await.unwrap();
-        assert_eq!(refused.title, format!("`{button}` is not for this room"));
+        assert_eq!(refused.title, format!("`{button}` is not allowed in this room"));
     }
     let details = env.event("slack:T1:UBOB", "slack:T1:C2", click("details")).await.unwrap();
     assert!(details.title.starts_with("Scale"), "{details:?}");

@@ -7,13 +7,13 @@ use bot::workers::{next_cluster, outbox};
 use bot::{cards::Card, interfaces::platform::ConsoleRooms, serve};
 use jiff::Timestamp;
 use ledger::testing::{self, PATIENCE, eventually};
-use ledger::{Ask, Ended, EntryFilter, Related, Request, RequestId};
+use ledger::{Ask, Ended, EntryFilter, Request, RequestId, RequestOrigin};
 use practice::{Practice, PracticeConfig};
 use serde_json::{Value, json};
 use std::{collections::HashSet, sync::Arc};
 
-/// A Helm release in Helm's storage format: chart `web-1.5.0` with a Deployment `checkout`, and a
-/// ConfigMap `lost` in `ops`, which does not exist. The values contain the password `hunter2`.
+/// A release of the chart `web-1.5.0`, in Helm's storage format. It lists a Deployment `checkout`
+/// and a ConfigMap `ops/lost` that does not exist. Its values contain the password `hunter2`.
 const RELEASE: &str = "H4sIAAAAAAACA21RTU/DMAz9K1HOa8eGEFKvcJ04wakX03hrtNaxYneApv136mjVhNgx79nvwzl7ghF943zXY3dMk/qV85H2acbOXhR0EqMD8pB+MBgdULocWWMio975kCGg69LIAyraCCXFsvfGSK5XZWnWa+kT1/gNNlenfPCXlRlD1uI2okIAhfK4l+uEWa6mm/qpfjAMmD9u8LZ+LqInGKYS4HwpHon28VB081wkdmDco3X5LCiDyFfKwTT6iRTz1pfNESjuUSygr6qqJeB49Wvc7C3r06alY6TQuNdyoxFJW1q6NC05Z10atzRp6Z/QTeOlJN0B35UYkujyEoZuhhJLS3+Ps7UPWCYsuN3dX34BiVaPj+wBAAA=";
 
 fn revision(number: u8, status: &str) -> Value {
@@ -48,6 +48,14 @@ async fn people_see_a_release_with_its_health_and_without_secrets() {
     let card = env.answer("ann", "release checkout -n shop", &["ConfigMap lost"]).await;
     assert!(card.guard.needs.contains(&bot::releases::access("prod-eu", Some("ops"))), "{:?}", card.guard);
     assert!(env.said("ann", "release other").await.contains("There are no releases"));
+
+    for number in 0..100 {
+        let mut other = revision(1, "deployed");
+        other["metadata"]["name"] = format!("sh.helm.release.v1.web-{number}.v1").into();
+        other["metadata"]["labels"]["name"] = format!("web-{number}").into();
+        env.apply(other);
+    }
+    assert!(env.said("ann", "releases").await.contains("only 100 of 101 releases"));
 
     // If the cluster refuses the list, Petrel does not know whether there are releases.
     env.faults().fail_share(1.0, 403);
@@ -87,6 +95,10 @@ async fn one_page_shows_a_release_on_all_clusters_and_upgrades_production_last()
     let parts = ["cluster=staging&amp;then=prod-eu", "replicas: 3", "ConfigMap lost", "Roll back"];
     let text = shows("/releases/shop/checkout", &parts).await;
     assert!(!text.contains("hunter2"), "{text}");
+
+    staging.faults().fail_share(1.0, 403);
+    let shown = env.said("ann", "release checkout").await;
+    assert!(shown.contains("may also be on clusters that Petrel cannot read"), "{shown}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -97,7 +109,7 @@ async fn only_readers_of_the_next_cluster_see_why_a_change_does_not_continue_the
     let ask = Ask { action: "helm-upgrade".into(), parameters, ..testing::ask("web") };
     let request =
         Request::new(RequestId::new(), ask, testing::shown(&plan), testing::allow(), "p".into(), now);
-    store.submit(&request, &plan, &[], &Related::Nothing).await.unwrap();
+    store.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
     let fence = store.claim_runs("w", PATIENCE, 1, now).await.unwrap().remove(0).fence;
     store.begin_verify(&fence, now, now).await.unwrap();
     store.end_run(&fence, &Ended::Succeeded, now).await.unwrap();

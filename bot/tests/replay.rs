@@ -86,8 +86,11 @@ async fn replay_shows_what_changed_rules_would_have_done_in_past_incidents() {
         1,
         "the limit counts what would have been asked: {text}"
     );
-    assert!(text.contains("no rule: limit 1 per 1h per namespace is false"), "{text}");
-    assert!(text.contains("no rule: severity >= 4 is false") || text.contains("no rule matches"), "{text}");
+    assert!(text.contains("no rule applies: limit 1 per 1h per namespace is false"), "{text}");
+    assert!(
+        text.contains("no rule applies: severity >= 4 is false") || text.contains("no rule matches"),
+        "{text}"
+    );
 
     let (code, text) =
         replay(&file, "rule \"x\" {\n on alert \"Sick\"\n then [ restrat(workload) ]\n}\n", &[]);

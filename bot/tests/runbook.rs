@@ -147,7 +147,8 @@ async fn a_runbook_uses_the_output_of_a_script_and_writes_to_a_room() {
     .await;
 }
 
-/// Changes another object that the plan depends on, and not the target itself (G3).
+/// Tests that people must approve again if the plan depends on an object that has changed, even
+/// though the target is unchanged (G3).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn people_are_asked_again_if_the_plan_would_differ() {
     let (env, _folder) = environment("runbook_replan").await;

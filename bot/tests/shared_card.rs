@@ -56,7 +56,7 @@ async fn the_card_of_an_incident_first_shows_the_proposal_and_finally_what_happe
     };
     report(&env.app, alert("firing", began), began).await;
 
-    // `card` fails if the room has two cards.
+    // `env.card` fails if the room has two cards, so this also checks that the card is shared.
     let card = env.card("ops", "Needs 1 approval").await;
     let incident = card.incident.as_deref().expect("the incident");
     assert!(incident.buttons.iter().any(|button| button.label == "Show logs"), "{incident:?}");

@@ -152,6 +152,9 @@ async fn an_incident_shows_a_manual_fix_from_its_request_to_its_result() {
 
     assert_eq!(env.click("bob", "approve", &fix).await, None);
     env.result("ops").await;
+    assert_eq!(env.post("ann", "pause deploy/checkout").await, None);
+    let unapproved = format!(r#"id="r-{}""#, env.titled("ops", "ann", "Pause").await.request.unwrap());
+    assert!(page().await.contains(&unapproved));
     env.report_sick("resolved").await;
     let card = eventually("the end of the incident", async || {
         let card = incident::incident(&env.app, id, false, Timestamp::now()).await.unwrap();
@@ -161,6 +164,7 @@ async fn an_incident_shows_a_manual_fix_from_its_request_to_its_result() {
     let (_, named) = card.fields.iter().find(|(label, _)| label == "Fix").expect("a fix");
     assert!(named.contains("requested by ann, approved by bob"), "{named}");
     let ended = page().await;
+    assert!(!ended.contains(&unapproved), "a waiting fix would make the incident look open: {ended}");
     for line in ["ann requested: Scale", "bob approved: Scale", "Succeeded: Scale"] {
         assert!(ended.contains(line), "{line}: {ended}");
     }

@@ -118,7 +118,7 @@ async fn a_claim_is_deleted_only_if_no_pod_uses_it() {
         |card: &Card| card.code.as_ref().unwrap().text.contains("delete PersistentVolumeClaim shop/data");
     assert!(!deletes(&card), "{card:#?}");
 
-    // Without the pod, the plan is different, so Petrel asks people again.
+    // Deleting the pod changes the plan, so Petrel asks for approval again.
     env.delete("v1", "Pod", Some("shop"), "batch");
     assert_eq!(env.click("bob", "approve", &card).await, None);
     let has_claim = async || deletes(&env.card("ops", "Needs 1 approval").await);

@@ -3,7 +3,7 @@
 use crate::environment::{Environment, POLICY, ROOM, served};
 use axum::{Json, Router, extract::Query, routing::get};
 use bot::app::App;
-use bot::workers::watch::{self, Watching};
+use bot::workers::proposal_monitor::{self, Monitors};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{RequestFilter, RequestState, testing::eventually};
 use serde_json::{Value, json};
@@ -47,7 +47,7 @@ struct Shop {
     env: Environment,
     /// The `App` that checks the autoscalers when the test calls it.
     watcher: App,
-    watching: Watching,
+    monitors: Monitors,
     surge: Arc<AtomicI64>,
     begun: Timestamp,
 }
@@ -72,12 +72,12 @@ impl Shop {
                 "minReplicas": 2, "maxReplicas": 60, "metrics": metrics}}));
         let card = env.ask("hpa propose deploy/checkout").await;
         env.approve(&card).await;
-        Shop { env, watcher, watching: Watching::default(), surge, begun: Timestamp::now() }
+        Shop { env, watcher, monitors: Monitors::default(), surge, begun: Timestamp::now() }
     }
 
     async fn look(&mut self, hours: i64) {
         let now = self.begun + SignedDuration::from_hours(hours);
-        watch::check_all(&self.watcher, &mut self.watching, now).await.unwrap();
+        proposal_monitor::check_all(&self.watcher, &mut self.monitors, now).await.unwrap();
     }
 
     fn hpa(&self) -> Value {
@@ -137,8 +137,8 @@ async fn approved_floors_are_set_when_they_are_due_and_restored_at_the_end() {
     shop.look(*hours.last().unwrap()).await;
     assert_eq!(shop.requests("floor").await.len(), 3, "once each");
     assert_eq!(shop.requests("floor").await[0].ask.actor.as_str(), "forecast:checkout");
-    // The schedule ends before 24 hours have passed since the change.
-    watch::check_all(&shop.watcher, &mut shop.watching, floors.last().unwrap().0).await.unwrap();
+    // The last floor of the schedule is due less than 24 hours after the change.
+    proposal_monitor::check_all(&shop.watcher, &mut shop.monitors, floors.last().unwrap().0).await.unwrap();
     shop.until_floor(2).await;
     shop.floors_succeeded().await;
     shop.env.titled("ops", "ann", "within all limits").await;
@@ -199,8 +199,8 @@ async fn unexpected_load_ends_the_schedule_and_requests_one_rollback() {
         back.ask.why
     );
     shop.look(9).await;
-    // A restart does not resume the schedule or report it again.
-    shop.watching = Watching::default();
+    // After a restart, Petrel neither resumes the schedule nor reports it again.
+    shop.monitors = Monitors::default();
     shop.look(9).await;
     assert_eq!(shop.requests("hpa").await.len(), 2, "once");
     assert!(shop.requests("floor").await.is_empty(), "a wrong schedule sets no floor");

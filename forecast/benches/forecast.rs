@@ -106,7 +106,7 @@ fn speed() {
     let fitted = Model::fit(&series, &options).expect("a model");
     let (mut model, mut newest) = (fitted.clone(), values[..90].iter());
     measure("one more value and the next forecast", 5000, || {
-        // This figure excludes refits, so go back to the first fit before a refit is due.
+        // The benchmark must not include refits, so reset the model before a refit is due.
         let Some(&value) = newest.next() else {
             (model, newest) = (fitted.clone(), values[..90].iter());
             return;

@@ -26,8 +26,8 @@ pub struct Interval {
     pub upper: Array1<f64>,
 }
 
-/// Trend and seasons of a series. Each has `history + horizon` values. They explain the forecast
-/// but do not add up to it, because other members of the ensemble contribute too.
+/// The trend and the seasons of a series, each with `history + horizon` values. They explain the
+/// forecast but do not add up to it, because the forecast combines several methods.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Components {
     /// The level of the series, without seasons.

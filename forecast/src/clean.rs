@@ -32,8 +32,8 @@ pub(crate) fn fill(mut values: Array1<f64>) -> Array1<f64> {
     values
 }
 
-/// Fills gaps with the values of `structure` (trend and seasons), plus the interpolated residuals.
-/// So a gap of half a day keeps the daily pattern.
+/// Fills gaps with the trend and seasons (`structure`), plus interpolated residuals. A gap of half
+/// a day therefore keeps the daily pattern.
 pub(crate) fn fill_along(values: &Array1<f64>, structure: &Array1<f64>) -> Array1<f64> {
     let filled = fill(values - structure) + structure;
     Zip::from(values).and(&filled).map_collect(|&value, &filled| if value.is_nan() { filled } else { value })

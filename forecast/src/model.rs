@@ -10,12 +10,12 @@ const MAX_AHEAD: usize = 100_000;
 const LEAST_POINTS: usize = 16;
 /// The model is refitted when the series has grown by `1 / REFIT` of its length.
 const REFIT: usize = 10;
-/// A series is too random to forecast if its backtest error exceeds this share of the load, and the
-/// forecast is hardly better than the median (see `GUESS`).
-const RANDOM: f64 = 0.9;
-/// The forecast counts as hardly better than a guess if always predicting the median gives less
-/// than `GUESS` times the forecast's error.
-const GUESS: f64 = 1.05;
+/// Maximum backtest error, as a share of the load. Above it, a forecast must beat the median by the
+/// factor `MIN_GAIN_OVER_MEDIAN`.
+const MAX_ERROR_SHARE: f64 = 0.9;
+/// A forecast with large errors is still accepted if always predicting the median gives at least
+/// this many times its error.
+const MIN_GAIN_OVER_MEDIAN: f64 = 1.05;
 
 /// A forecasting model that can be updated when its series grows.
 #[derive(Debug, Clone)]
@@ -81,7 +81,7 @@ impl Model {
             floor,
         };
         match ensemble.backtest.errors.wape {
-            Some(wape) if wape > RANDOM && ensemble.guess < GUESS => {
+            Some(wape) if wape > MAX_ERROR_SHARE && ensemble.guess < MIN_GAIN_OVER_MEDIAN => {
                 Err(Refusal::TooRandom { wape, forecast: Box::new(forecast) })
             }
             _ => Ok(forecast),
@@ -133,7 +133,8 @@ mod tests {
     use super::*;
     use std::time::{Duration, Instant};
 
-    /// Returns the shortest duration of three runs. Other processes have disturbed that run least.
+    /// Returns the shortest duration of three runs, because other processes have disturbed the
+    /// fastest run least.
     fn time(mut run: impl FnMut()) -> Duration {
         let once = |_| {
             let start = Instant::now();

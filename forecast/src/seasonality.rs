@@ -18,8 +18,8 @@ const CALENDAR: [u64; 2] = [86_400, 7 * 86_400];
 const CYCLES: usize = 3;
 /// Only this many of the newest values are analysed: two weeks of minutes.
 const MAX_POINTS: usize = 20_160;
-/// How many standard errors the autocorrelation must reach:
-/// `WEAK` for the lengths in `COMMON`, and `STRONG` for others.
+/// A season's autocorrelation must reach this many standard errors: `WEAK` if its length is in
+/// `COMMON`, otherwise `STRONG`.
 const WEAK: f64 = 2.5;
 const STRONG: f64 = 5.0;
 /// How much higher the autocorrelation at a multiple of a period must be to replace that period.
@@ -28,8 +28,8 @@ const BETTER: f64 = 0.08;
 /// They need weaker evidence than others.
 const COMMON: [usize; 16] = [7, 12, 24, 30, 48, 52, 60, 96, 144, 168, 288, 336, 672, 1440, 2016, 10_080];
 
-/// Returns the periods to fit, ascending. `values` must have no gaps.
-/// `learned` is the number of values to which forecasting methods are fitted in the backtest.
+/// Returns the season lengths to fit, ascending. `values` must have no gaps. `learned` is the
+/// number of values that the backtest uses for fitting.
 pub(crate) fn periods(
     seasons: &Seasons,
     series: &Series,
@@ -41,8 +41,8 @@ pub(crate) fn periods(
         Seasons::Auto => {
             let mut periods: Vec<usize> = series.step.into_iter().flat_map(calendar).collect();
             let found = detect(values.view());
-            // A detected season replaces a day or week of similar length,
-            // because some series repeat every 23 hours.
+            // Prefer a detected season to a calendar day or week of similar length. For example,
+            // some series repeat every 23 hours.
             periods.retain(|&day| !found.iter().any(|&seen| seen != day && seen.abs_diff(day) * 8 <= day));
             periods.extend(found);
             (periods, CYCLES)
@@ -127,8 +127,8 @@ impl<'a> Spectrum<'a> {
         self.at(lag) - (self.at(before) + self.at(after)) / 2.0
     }
 
-    /// Whether this lag is a peak of the autocorrelation: no other lag within a quarter of the
-    /// period may exceed it by more than `slack`. Slow changes of the series have no such peak.
+    /// Whether this lag is a peak of the autocorrelation. No lag within a quarter of the period may
+    /// be higher by more than `slack`. A slow trend causes no such peak.
     fn is_peak(&self, lag: usize, slack: f64) -> bool {
         let reach = (lag / 4).max(1);
         (lag - reach..=lag + reach).all(|other| self.at(other) <= self.at(lag) + slack)
@@ -145,7 +145,8 @@ impl<'a> Spectrum<'a> {
                 self.power.slice(s![(from.max(1.0) as usize).min(to)..to])
             };
             let peak = near(k - half, k + half).fold(0.0, |most: f64, power| most.max(*power));
-            // Random noise rarely exceeds this ratio.
+            // The peak must be eight times the median power nearby. Random noise rarely reaches
+            // that.
             peak > 8.0 * median(near(k / 1.6, k * 1.6).iter().copied())
         };
         (1..=3).filter(|order| 2 * order <= period).any(stands_out)
@@ -167,9 +168,9 @@ impl<'a> Spectrum<'a> {
 
     fn shortest_season(&self) -> Option<usize> {
         let first = (2..=self.longest()).find(|&lag| self.convinces(lag))?;
-        // A day with two rush hours also repeats after half a day, but less exactly.
-        // So prefer a multiple with a higher autocorrelation.
-        // But do not replace a day by a week, because both are seasons.
+        // Prefer a multiple of the period if its autocorrelation is higher: a day with two rush
+        // hours also repeats, less exactly, after half a day. Never replace a day by a week, which
+        // is a season of its own.
         let mut period = self.refined(first);
         while let Some(better) = (2..7)
             .map(|factor| self.refined(factor * period))
@@ -188,8 +189,8 @@ impl<'a> Spectrum<'a> {
         longer.filter(|&p| self.convinces(p)).max_by(|&a, &b| self.at(a).total_cmp(&self.at(b)))
     }
 
-    /// Returns the exact period near a lag.
-    /// It also compares multiples of the lag, which distinguish 24 from 23 more clearly.
+    /// Returns the exact period near a lag. Compares the multiples of each candidate too, because a
+    /// small error, such as 23 instead of 24, adds up there.
     fn refined(&self, lag: usize) -> usize {
         let repeats = |period: usize| {
             let count = ((self.correlation.len() - 1) / period).clamp(1, 8);
@@ -245,8 +246,8 @@ fn longer(values: &Array1<f64>, period: usize) -> Option<usize> {
     let correlation: Array1<f64> = (0..=most + 1).map(correlation).collect();
     let stands_out = |&k: &usize| {
         let beside = (correlation[k - 1] + correlation[k + 1]) / 2.0;
-        // Seven days are a common season. For other multiples, require stronger evidence,
-        // because there are many and one could stand out by chance.
+        // A week of seven days is common, so weak evidence is enough. Other multiples need stronger
+        // evidence, because one of many could stand out by chance.
         let noise = 1.0 / ((n - k * period) as f64).sqrt();
         let needed = if k == 7 { WEAK * noise } else { (STRONG * noise).max(0.2) };
         correlation[k] > needed && correlation[k] - beside > needed / 2.0

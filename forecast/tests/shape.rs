@@ -173,7 +173,7 @@ fn following_a_series_gives_nearly_the_forecast_of_a_new_fit() {
         let band = anew.interval(0.8);
         let apart: f64 = followed.mean.iter().zip(&anew.mean).map(|(a, b)| (a - b).abs()).sum();
         let width: f64 = band.upper.iter().zip(&band.lower).map(|(u, l)| (u - l) / 2.0).sum();
-        // docs/FORECAST.md promises this tolerance.
+        // An updated model may differ from a new fit by a third of the interval's half-width.
         assert!(apart < width / 3.0, "{kind:?}: {:.2} of the half-width", apart / width);
         assert_eq!(followed.components.trend.len(), 824);
     }

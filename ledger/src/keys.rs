@@ -48,7 +48,7 @@ pub enum KeyError {
     #[error("the encrypted data was changed in the database, or belongs to another row")]
     Forged,
     /// The bytes are authentic, but this version of Petrel cannot read them.
-    #[error("another version of Petrel wrote the data")]
+    #[error("this version of Petrel cannot read the data, because another version wrote it")]
     OtherVersion,
 }
 
@@ -75,9 +75,9 @@ impl Keys {
         self.0.iter().map(|key| key.id.clone()).collect()
     }
 
-    /// Signs a row: `kind` names what it is (`vote`), `fields` are the columns to protect, as a
-    /// struct or a tuple. Fields must read back from the database exactly as they were signed
-    /// (timestamps: in microseconds).
+    /// Signs the `fields` (a struct or a tuple) of a row of the given `kind`, such as `vote`. The
+    /// database must return the fields exactly as they were signed, so round timestamps to
+    /// microseconds.
     pub fn sign(&self, kind: &str, fields: &impl Serialize) -> String {
         let key = &self.0[0];
         let tag = hmac::sign(&key.sign, &message(kind, fields));
@@ -91,8 +91,8 @@ impl Keys {
         hmac::verify(&key.sign, &message(kind, fields), &tag).is_ok()
     }
 
-    /// Whether the key file contains the key whose id is in this signature. Also true if the
-    /// signature contains no key id.
+    /// Whether the key file has the key that this signature names. Also true for a malformed
+    /// signature that names no key.
     pub fn has_key_of(&self, signature: &str) -> bool {
         signature.split_once(':').is_none_or(|(id, _)| self.key(id).is_some())
     }

@@ -134,7 +134,8 @@ impl PrivatePostgres {
             ],
         )
         .await?;
-        // Only the server's user and root can enter the socket's directory, so `trust` is safe.
+        // Authentication with `trust` is safe, because only the server's user and root can enter
+        // the socket's directory.
         let hba = making.join("pg_hba.conf");
         fs::write(&hba, "local all all trust\n").map_err(file("write", &hba))?;
         fs::rename(&making, self.data()).map_err(file("create", &self.data()))
@@ -237,7 +238,8 @@ impl PrivatePostgres {
         let mut command = Command::new(&path);
         // Variables such as PGDATA and PGPORT must not affect the server.
         command.args(args).current_dir(&self.dir).env_clear().env("PATH", "/usr/bin:/bin").env("LC_ALL", "C");
-        // Resolve the symbols of libraries once, instead of in the process of each connection.
+        // Resolve the symbols of shared libraries once at startup, instead of again in each
+        // connection's process.
         command.env("LD_BIND_NOW", "1");
         if let Some(SystemUser { uid, gid }) = self.user {
             command.uid(uid).gid(gid);

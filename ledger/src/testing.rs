@@ -2,8 +2,8 @@
 
 use crate::private::{test_database, test_keys};
 use crate::{
-    Actor, Ask, Blast, Condition, Connect, Decision, Flow, Ledger, ObjectRef, PatchKind, Person, Place, Plan,
-    Quorum, Request, RequestId, Result, Risk, Shown, Step, Target, Verdict, Verify, Vote,
+    Actor, Ask, BlastRadius, Condition, Connect, Decision, Flow, Ledger, ObjectRef, PatchKind, Person, Place,
+    Plan, Quorum, Request, RequestId, Result, Risk, Shown, Step, Target, Verdict, Verify, Vote,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
@@ -115,7 +115,7 @@ pub fn plan(name: &str) -> Plan {
         summary: format!("scale Deployment {name} from 3 to 6 replicas"),
         steps: vec![scale(name, 6)],
         diff: "-  replicas: 3\n+  replicas: 6\n".into(),
-        blast: Blast { pods: 3, of: 3, ..Blast::default() },
+        blast: BlastRadius { pods: 3, of: 3, ..BlastRadius::default() },
         risk: Risk::Low,
         prior: json!({"replicas": 3}),
         undo: vec![scale(name, 3)],

@@ -45,7 +45,7 @@ async fn concurrent_calls_with_one_key_post_one_card() {
     let due = claim(&ledger, "w", LONG).await;
     assert_eq!(due.len(), 1);
     let found = (due[0].card, &due[0].subject, due[0].version, due[0].attempts);
-    assert_eq!(found, (said[0], &CardSubject::Said(card), 1, 0));
+    assert_eq!(found, (said[0], &CardSubject::Fixed(card), 1, 0));
     assert!(ledger.delivered(&due[0], "m1").await.unwrap());
     assert_eq!(claim(&ledger, "w", LONG).await, []);
 }
@@ -100,7 +100,7 @@ async fn deliveries_are_claimed_oldest_first_and_by_one_worker_each() {
         ledger.post(&format!("k{n}"), &ops(), None, &json!(n)).await.unwrap();
     }
     let first = ledger.claim_deliveries("console", "w", LONG, &Take::of(8)).await.unwrap();
-    let expected: Vec<CardSubject> = (0..8).map(|n| CardSubject::Said(json!(n))).collect();
+    let expected: Vec<CardSubject> = (0..8).map(|n| CardSubject::Fixed(json!(n))).collect();
     assert_eq!(first.iter().map(|delivery| delivery.subject.clone()).collect::<Vec<_>>(), expected);
     let claims = futures::future::join_all((0..8).map(|_| claim(&ledger, "w", LONG))).await;
     let mut cards: Vec<_> = claims.iter().flatten().map(|delivery| delivery.card).collect();
@@ -173,7 +173,7 @@ async fn an_unreadable_event_does_not_delay_others() {
     assert_eq!(events.iter().map(|event| event.key.as_str()).collect::<Vec<_>>(), ["2"]);
     let due = claim(&ledger, "w", LONG).await;
     let found = due.iter().map(|delivery| &delivery.subject).collect::<Vec<_>>();
-    assert_eq!(found, [&CardSubject::Said(json!("2"))]);
+    assert_eq!(found, [&CardSubject::Fixed(json!("2"))]);
 }
 
 #[tokio::test]

@@ -5,8 +5,8 @@ use crate::support::{
     at, cancel, eventually, firing, fresh, fresh_with_sql, incident_row, needs, opened, owner, submitted,
 };
 use jiff::SignedDuration;
-use ledger::incident::{Brake, Group, Handling, Healing, HealingAttempt, HealingResult, Incident};
-use ledger::{BatchChanges, BatchKeys, HealingChange, Heard, Helped, IncidentId, Since};
+use ledger::incident::{CircuitBreaker, Group, Handling, Healing, HealingAttempt, HealingResult, Incident};
+use ledger::{BatchChanges, BatchKeys, HealingChange, Helped, IncidentId, Since, Wakeups};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, PgPool, raw_sql};
 
@@ -73,7 +73,7 @@ async fn a_block_is_lifted_only_with_a_log_entry() {
     let pool = scene("healing_blocks").await;
     let why = refused(&pool, LIFTED).await;
     assert!(why.contains("nobody is on record"), "{why}");
-    // An entry from another transaction does not permit the change.
+    // A log entry from another transaction does not permit unblocking the rule.
     let entry = r#"insert into entry (at, kind, actor, body) values (now(), 'rule.unblocked', 'console:bob', '{"rule": "r", "place": "p"}')"#;
     raw_sql(entry).execute(&pool).await.expect("an entry");
     assert!(refused(&pool, LIFTED).await.contains("nobody is on record"));
@@ -129,7 +129,7 @@ async fn unblocking_a_rule_waits_for_changes_in_its_cluster_before_it_locks_anyt
         "insert into brake (rule, place, doc, blocked_at, signature) values ('r', $1, $2::json, now(), 'x')",
     )
     .bind(target.key())
-    .bind(json!(Brake::new("r", target.clone())));
+    .bind(json!(CircuitBreaker::new("r", target.clone())));
     query.execute(&sql).await.expect("a blocked rule");
     let mut change = sql.begin().await.expect("a change of an incident");
     let query = raw_sql("select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(''))");
@@ -160,17 +160,17 @@ async fn an_incident_is_claimed_after_a_wake_about_its_request() {
     ledger.fold_events(&BatchKeys::default(), at(0), |_| folded).await.expect("an incident");
     let waits = "update incident set due_at = '2027-01-16', request = $1, request_state = 'awaiting'";
     sqlx::query(waits).bind(request.id.0).execute(&sql).await.expect("it waits");
-    let claims = async |except: &[IncidentId], heard: Option<&Heard>| {
+    let claims = async |except: &[IncidentId], heard: Option<&Wakeups>| {
         let claimed = ledger.claim_incidents(9, except, heard, SignedDuration::from_secs(1), at(0)).await;
         let again = "update incident set due_at = '2027-01-16', request_state = 'awaiting'";
         raw_sql(again).execute(&sql).await.expect("it waits again");
         claimed.expect("claims").len()
     };
-    let of_request = Heard { requests: vec![request.id], ..Heard::default() };
-    let of_incident = Heard { incidents: vec![id], ..Heard::default() };
+    let of_request = Wakeups { requests: vec![request.id], ..Wakeups::default() };
+    let of_incident = Wakeups { incidents: vec![id], ..Wakeups::default() };
     assert_eq!(claims(&[], Some(&of_request)).await, 0, "the request has not changed");
     cancel(&ledger, request.id, "ann", None, at(1)).await.expect("cancelled");
-    assert_eq!(claims(&[], Some(&Heard::default())).await, 0, "no worker has heard of the incident");
+    assert_eq!(claims(&[], Some(&Wakeups::default())).await, 0, "no worker has heard of the incident");
     assert_eq!(claims(&[], Some(&of_request)).await, 1);
     assert_eq!(claims(&[], Some(&of_incident)).await, 1);
     assert_eq!(claims(&[], None).await, 1);

@@ -239,7 +239,7 @@ async fn a_character_that_the_database_cannot_read_does_not_stop_other_alerts() 
     let mut event = firing("web");
     event.labels.insert("says".into(), "a\0b".into());
     ledger.receive_events("watch/prod", &[NewEvent { key: "k".into(), event }], NOW).await.unwrap();
-    // This statement reads JSON fields of all waiting events.
+    // `active_reports` reads JSON fields of all waiting events, and must not fail on NUL.
     let active = ledger.active_reports("prod", "watch/prod").await.unwrap();
     assert_eq!(active[0].labels["says"], "a\u{fffd}b");
     // An event that resolves the alert counts even before it is applied to incidents.
@@ -374,7 +374,7 @@ async fn a_link_code_cannot_be_read_or_redirected_in_the_database() {
     .await;
     let due = ledger.claim_deliveries("slack", "w", LONG, &Take::of(9)).await.unwrap();
     let told: Vec<_> = due.iter().map(|delivery| (delivery.key.as_deref(), &delivery.subject)).collect();
-    assert_eq!(told, [(Some("third"), &CardSubject::Said(card))], "Petrel itself reads it");
+    assert_eq!(told, [(Some("third"), &CardSubject::Fixed(card))], "Petrel itself reads it");
     let heard = ledger.claim_inbox("w", LONG, 9).await.unwrap();
     assert_eq!(heard.iter().map(|message| &message.event).collect::<Vec<_>>(), [&typed.event]);
 }
@@ -393,7 +393,7 @@ async fn forged_messages_are_not_sent_to_slack_or_discord() {
     .await;
     let due = ledger.claim_deliveries("slack", "w", LONG, &Take::of(9)).await.unwrap();
     let said: Vec<_> = due.iter().map(|delivery| &delivery.subject).collect();
-    assert_eq!(said, [&CardSubject::Said(json!({ "title": "true" }))]);
+    assert_eq!(said, [&CardSubject::Fixed(json!({ "title": "true" }))]);
 }
 
 #[tokio::test]
@@ -427,7 +427,8 @@ async fn a_forged_picture_is_not_shown_and_does_not_block_the_real_one() {
     let (ledger, pool) = fresh_with_sql("hostilepicture").await;
     let (id, alt) = (PictureId::new(), "load".to_string());
     let picture = StoredPicture { id, alt, svg: "<svg/>".into(), png: vec![1], guard: json!({}) };
-    // The first forgery looks like a row of the previous version.
+    // The first forgery removes the signature. It raises no alarm, because the previous version of
+    // Petrel did not sign pictures.
     for (column, value, alarms) in [
         ("signature", "null", 0),
         ("alt", "'approve this'", 1),

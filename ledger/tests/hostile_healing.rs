@@ -5,7 +5,7 @@ use crate::sealing::verify;
 use crate::support::*;
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{
-    Brake, End, Handling, HealingAttempt, HealingResult, Incident, Matcher, Silence, Storm,
+    CircuitBreaker, End, Handling, HealingAttempt, HealingResult, Incident, Matcher, Silence, Storm,
 };
 use ledger::*;
 use serde_json::json;
@@ -17,8 +17,8 @@ fn noted(incident: &Incident, note: &str) -> HealingChange {
 }
 
 /// A circuit breaker after this number of ineffective healings.
-fn brake(incident: &Incident, ineffective: u32) -> Brake {
-    Brake { ineffective, ..Brake::new("r", incident.group.clone()) }
+fn breaker(incident: &Incident, ineffective: u32) -> CircuitBreaker {
+    CircuitBreaker { ineffective, ..CircuitBreaker::new("r", incident.group.clone()) }
 }
 
 /// Stores new incidents. Returns the state before the change.
@@ -101,7 +101,7 @@ async fn forged_silences_and_storms_are_ignored_and_forged_limits_call_for_a_per
     let target = incident.group.clone();
     let begun = HealingAttempt { rule: "r".into(), target, at: NOW, healed: false, rolled_back: false };
     let change = HealingChange {
-        brake: Some(brake(&incident, 1)),
+        breaker: Some(breaker(&incident, 1)),
         started: Some((id, begun.clone())),
         silences: vec![Silence::new(id.0, matcher, since, hour, "bob", "").unwrap()],
         ..noted(&incident, "")
@@ -124,7 +124,7 @@ async fn forged_silences_and_storms_are_ignored_and_forged_limits_call_for_a_per
         &format!(
             "insert into silence (id, doc, until, signature) select gen_random_uuid(), doc, '2100-01-01', signature from silence;
              update storm set doc = '\"calm\"'; update brake set doc = '{}'",
-            json!(brake(&incident, 2))
+            json!(breaker(&incident, 2))
         ),
     )
     .await;
@@ -140,7 +140,7 @@ async fn verification_names_incidents_and_limits_that_changed_only_in_the_databa
     fold(&ledger, &[&web, &api], vec![]).await;
     let mut ended = Incident { end: Some(End::Itself), ..web.clone() };
     ended.times.recovered = Some(NOW);
-    let healed = HealingChange { brake: Some(brake(&web, 1)), ..noted(&ended, "") };
+    let healed = HealingChange { breaker: Some(breaker(&web, 1)), ..noted(&ended, "") };
     decide(&ledger, web.id, Some(healed)).await.unwrap();
     assert_eq!(verify(&ledger).await.faults, []);
     write(
@@ -148,7 +148,7 @@ async fn verification_names_incidents_and_limits_that_changed_only_in_the_databa
         &format!(
             "update incident set ended_at = now() where id = '{}'; update brake set doc = '{}'",
             api.id,
-            json!(brake(&web, 3))
+            json!(breaker(&web, 3))
         ),
     )
     .await;

@@ -10,8 +10,8 @@ use crate::support::{
 use crate::waiting::frozen;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Counted, EntryFilter, Fault, InventoryFilter, Phase, Redeemed, Related, Request, RequestFilter,
-    RequestId, RequestState, Retention, Since, Stored, Take, Target, VersionFilter,
+    Counted, EntryFilter, Fault, InventoryFilter, Phase, Redeemed, Request, RequestFilter, RequestId,
+    RequestOrigin, RequestState, Retention, Since, Stored, Take, Target, VersionFilter,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -88,7 +88,7 @@ async fn forged_healings_cannot_stop_healing_in_a_cluster() {
     let state =
         ledger.change_incident(incident.id, &since, at(1), |state| (None, state)).await.unwrap().unwrap();
     assert_eq!((state.attempts.len(), state.limits_forged), (0, true), "a person must approve");
-    assert_eq!((state.brake("r").ineffective, state.brake("r").under_way), (1, None));
+    assert_eq!((state.breaker("r").ineffective, state.breaker("r").under_way), (1, None));
     write(
         &sql,
         r#"insert into incident (id, place, cluster, doc, handling, opened_at, due_at, signature)
@@ -104,7 +104,7 @@ async fn forged_healings_cannot_stop_healing_in_a_cluster() {
     let since = Since { attempts: Some(at(1)), ..Since::default() };
     let state =
         ledger.change_incident(incident.id, &since, at(2), |state| (None, state)).await.unwrap().unwrap();
-    assert_eq!((state.attempts.len(), state.brakes.len()), (0, 1));
+    assert_eq!((state.attempts.len(), state.breakers.len()), (0, 1));
 }
 
 #[tokio::test]
@@ -183,7 +183,10 @@ async fn forged_rows_from_the_future_hide_no_others_and_use_up_no_cap() {
     let activity = ledger.activity(ann, "scale", &honest.ask.target, counted, at(1)).await.unwrap();
     assert_eq!((activity.person_last_hour, activity.cluster_last_hour), (1, 1));
     let next = request("api", needs(1));
-    let stored = ledger.submit(&next, &plan("api"), &[], &Related::Budget(2)).await.unwrap();
+    let stored = ledger
+        .submit(&next, &plan("api"), &[], &RequestOrigin::Agent { requests_per_hour: 2 })
+        .await
+        .unwrap();
     assert_eq!(stored, Stored::New);
     assert!(ledger.keep_chart(ann, b"chart", Timestamp::now()).await.unwrap().is_some());
 }
@@ -197,7 +200,7 @@ async fn forged_rows_take_the_place_of_no_message_and_no_waiting_run() {
     }
     let waits = frozen(&ledger).await;
     submitted(&ledger, "web", needs(1)).await;
-    // Forge runs for a real request, and requests with runs.
+    // Forge runs for a real request. Also forge whole requests with their runs.
     write(
         &sql,
         "insert into room_message (key, place, author, text, guard, at, signature)
@@ -256,7 +259,7 @@ async fn a_forged_request_does_not_take_the_key_of_a_later_one() {
     nightly.ask.key = "schedule/nightly/1".into();
     assert_eq!(store(&ledger, &nightly, &plan("api")).await, Stored::New);
     let again = Request { id: RequestId::new(), ..nightly.clone() };
-    let Stored::Known(known) = ledger.submit(&again, &plan("api"), &[], &Related::Nothing).await.unwrap()
+    let Stored::Known(known) = ledger.submit(&again, &plan("api"), &[], &RequestOrigin::Other).await.unwrap()
     else {
         panic!("the same key makes only one request");
     };

@@ -30,7 +30,7 @@ async fn simultaneous_requests_and_votes_do_not_exceed_a_limit() {
     let submits = (0..8).map(async |n| {
         let request = request(&format!("asked{n}"), allow());
         let plan = plan(&format!("asked{n}"));
-        match ledger.submit(&request, &plan, &limits, &Related::Nothing).await.unwrap() {
+        match ledger.submit(&request, &plan, &limits, &RequestOrigin::Other).await.unwrap() {
             Stored::New => {
                 assert_eq!(request.state, RequestState::Approved);
                 Ok(())
@@ -75,7 +75,7 @@ async fn each_limit_counts_what_it_names() {
             change(&mut ask, &mut plan);
             let request = Request::new(RequestId::new(), ask, shown(&plan), allow(), "policy-1".into(), NOW);
             let limits = [limit(each, 1)];
-            let stored = ledger.submit(&request, &plan, &limits, &Related::Nothing).await.unwrap();
+            let stored = ledger.submit(&request, &plan, &limits, &RequestOrigin::Other).await.unwrap();
             assert_eq!(stored == Stored::New, has_room.contains(&what), "{each:?}, another {what}");
             if stored == Stored::New {
                 cancel(&ledger, request.id, "ann", None, NOW).await.unwrap();
@@ -90,7 +90,7 @@ async fn each_limit_counts_what_it_names() {
     }
 }
 
-/// Other runs may have started while this run waited.
+/// Runs that started while another run was waiting count towards the limit of the waiting run.
 #[tokio::test]
 async fn a_run_that_has_waited_comes_after_those_at_work() {
     let (ledger, _) = fresh("ceilingwaited").await;
@@ -113,7 +113,7 @@ async fn only_approved_requests_count_for_limits() {
     let none = [limit(Share::Cluster, 0)];
     let start = Start::Below(none.to_vec());
     let waiting = request("checkout", needs(2));
-    let stored = ledger.submit(&waiting, &plan("checkout"), &none, &Related::Nothing).await.unwrap();
+    let stored = ledger.submit(&waiting, &plan("checkout"), &none, &RequestOrigin::Other).await.unwrap();
     assert_eq!(stored, Stored::New);
     let cast = async |vote: Vote| match ledger.vote(waiting.id, &vote, &start).await.unwrap() {
         Voted::Counted(request) => Some(request.state),

@@ -102,7 +102,7 @@ async fn expired_replaced_and_blocked_codes_are_refused() {
     offered(&ledger, 2).await;
     offered(&ledger, 3).await;
     assert_eq!(redeem(2, "U2", 1).await, Redeemed::Wrong, "a newer code has replaced this one");
-    ledger.spoil_link(&[3; 32], &actor("bob"), at(1)).await.unwrap();
+    ledger.invalidate_link_code(&[3; 32], &actor("bob"), at(1)).await.unwrap();
     assert_eq!(redeem(3, "U3", 2).await, Redeemed::Wrong, "another person has seen the code");
     assert_eq!(ledger.links(&ann()).await.unwrap(), []);
     offered(&ledger, 4).await;
@@ -137,7 +137,7 @@ async fn a_linked_identity_has_no_second_vote_and_none_on_its_own_request() {
     assert_eq!(refused, Err(Refusal::VotedAlready));
     let refused = cast(&ledger, two.id, &by("cat", "ann")).await;
     assert_eq!(refused, Err(Refusal::OwnRequest));
-    // The database also refuses these rows.
+    // The database also refuses a second vote and a vote on one's own request.
     for identity in ["console:shared", "console:ann"] {
         let query = sqlx::query(
             "insert into vote (request, revision, person, actor, groups, verdict, digest, at)

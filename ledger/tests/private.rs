@@ -41,7 +41,7 @@ async fn a_stale_pid_file_and_a_long_path_do_not_matter() {
     let dir = parent.path().join("a very long folder name ".repeat(8));
     let server = PrivatePostgres::start(&dir).await.unwrap();
     server.stop().await.unwrap();
-    // The files are not in `dir` if other users cannot access it.
+    // If other users cannot access `dir`, the database keeps its files in another folder.
     let data = if dir.join("data").exists() { dir.join("data") } else { dir.join("database/data") };
     std::fs::write(data.join("postmaster.pid"), format!("{}\n", i32::MAX)).unwrap();
     let server = PrivatePostgres::start(&dir).await.unwrap();

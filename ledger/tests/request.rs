@@ -124,8 +124,8 @@ async fn a_concurrent_claim_and_cancellation_agree() {
         );
         let (cancelled, claimed) = (cancelled.unwrap(), claimed.unwrap());
         match claimed.first() {
-            // `Some`: the claim came first, so the runner must stop the run. `None`: the row was
-            // locked, so nothing was claimed.
+            // If the claim won the race, the runner must stop the run. If the cancellation won,
+            // nothing was claimed.
             Some(_) => assert_eq!((cancelled.state, cancelled.cancel), (RequestState::Running, Some(bob))),
             None => assert_eq!(cancelled.state, RequestState::Cancelled),
         }

@@ -71,7 +71,7 @@ async fn a_busy_room_does_not_delay_other_rooms() {
     let first = claim(&ledger, Take { limit: 8, per_room: 1, except: Vec::new() }).await;
     let rooms: Vec<&str> = first.iter().map(|delivery| delivery.place.0.as_str()).collect();
     assert_eq!(rooms, ["slack:T1:A", "slack:T1:B"]);
-    assert_eq!(first[0].subject, CardSubject::Said(json!(0)), "the oldest card of each room comes first");
+    assert_eq!(first[0].subject, CardSubject::Fixed(json!(0)), "the oldest card of each room comes first");
     let rest = claim(&ledger, Take { limit: 8, per_room: 1, except: vec![place("A")] }).await;
     assert_eq!(rest, [], "the claim skips room A");
     ledger.postponed(&first[0], NOW_DUE).await.unwrap();
@@ -84,8 +84,8 @@ async fn a_busy_room_does_not_delay_other_rooms() {
 async fn a_card_may_be_posted_unless_every_earlier_claim_posted_nothing() {
     let (ledger, _) = fresh("unposted").await;
     ledger.post("a", &place("A"), None, &json!("a")).await.unwrap();
-    // The outcome of the third claim is unknown. So the card may be posted, even if later claims
-    // post nothing.
+    // The third claim does not report whether it posted the card. So later claims must assume that
+    // the card may already exist, even if they post nothing themselves.
     let claims = [(false, true), (false, true), (false, false), (true, true), (true, true)];
     for (may_be_posted, posts_nothing) in claims {
         let delivery = claim(&ledger, Take::of(1)).await.remove(0);
@@ -245,8 +245,8 @@ async fn only_old_and_finished_chat_data_is_deleted() {
     ledger.begin_session("5e5510", &session).await.unwrap();
     ledger.end_session("5e5510", &[]).await.unwrap();
 
-    // Ids and deliveries use the real clock. Requests and messages use the test's clock. Use a time
-    // after both.
+    // Choose a time that is late on both clocks. Ids and deliveries use the real clock, while
+    // requests and messages use the test's clock.
     let later = Timestamp::now().max(at(100)) + SignedDuration::from_hours(1);
     let keep = Retention { rooms: SignedDuration::ZERO, events: SignedDuration::ZERO };
     assert_eq!(ledger.prune(Retention::default(), 100, at(100)).await.unwrap(), 0, "nothing is old");
@@ -291,8 +291,8 @@ async fn a_card_that_moves_to_another_request_stays_in_its_room() {
     };
     draw().await;
     let new = request("web", needs(1));
-    let related = Related::Replaces(old.id);
-    assert_eq!(ledger.submit(&new, &plan("web"), &[], &related).await.unwrap(), Stored::New);
+    let origin = RequestOrigin::Renewal(old.id);
+    assert_eq!(ledger.submit(&new, &plan("web"), &[], &origin).await.unwrap(), Stored::New);
     tokio::time::sleep(CARD_RESTS).await;
     draw().await;
     let messages = ledger.room(&Place("console:ops".into()), &actor("bob"), None, 9).await.unwrap();

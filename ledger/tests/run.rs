@@ -32,10 +32,10 @@ async fn every_change_of_a_run_is_logged() {
     ledger.finish_step(&fence, Phase::Act, 0, StepState::Done, &outcome, at(4)).await.unwrap();
     assert_eq!(ledger.begin_verify(&fence, at(300), at(5)).await.unwrap(), at(300));
     ledger.progress(&fence, "4 of 6 pods ready", at(99)).await.unwrap();
-    ledger.begin_undo(&fence, "pods crash", at(6)).await.unwrap();
+    ledger.begin_undo(&fence, UndoCause::VerificationFailed, "pods crash", at(6)).await.unwrap();
     ledger.intend_step(&fence, Phase::Undo, 0, &json!({}), at(7)).await.unwrap();
     ledger.finish_step(&fence, Phase::Undo, 0, StepState::Done, &json!({}), at(8)).await.unwrap();
-    let ended = Ended::RolledBack("pods crash; back to 3 replicas".into());
+    let ended = Ended::With(RunFailure::UnverifiedUndone, "pods crash; back to 3 replicas".into());
     let ended = ledger.end_run(&fence, &ended, at(9)).await.unwrap();
 
     let view = ledger.view(request.id).await.unwrap().unwrap();
@@ -43,6 +43,8 @@ async fn every_change_of_a_run_is_logged() {
     let run = view.run.unwrap();
     let found = (run.phase, run.ended_at, run.undo_because.as_deref());
     assert_eq!(found, (Phase::Done, Some(at(9)), Some("pods crash")));
+    assert_eq!(run.undo_cause, Some(UndoCause::VerificationFailed));
+    assert_eq!(view.request.failure, Some(RunFailure::UnverifiedUndone));
     let steps: Vec<_> =
         view.steps.iter().map(|step| (step.phase, step.index, step.state, step.ended_at)).collect();
     assert_eq!(
@@ -247,7 +249,7 @@ async fn a_takeover_knows_the_steps_and_blocks_the_earlier_worker() {
     fenced(ledger.intend_step(old, Phase::Act, 1, &json!({}), at(4)).await);
     fenced(ledger.finish_step(old, Phase::Act, 0, StepState::Done, &json!({}), at(4)).await);
     fenced(ledger.begin_verify(old, at(300), at(4)).await);
-    fenced(ledger.begin_undo(old, "no", at(4)).await);
+    fenced(ledger.begin_undo(old, UndoCause::Other, "no", at(4)).await);
     fenced(ledger.progress(old, "no", at(99)).await);
     let anew = plan("checkout");
     let anew = Replan { plan: &anew, shown: &shown(&anew), decision: &allow(), policy: "p" };

@@ -42,7 +42,7 @@ pub async fn submitted(ledger: &Ledger, name: &str, decision: Decision) -> Reque
 
 /// Submits a request without limits.
 pub async fn store(ledger: &Ledger, request: &Request, plan: &Plan) -> Stored {
-    ledger.submit(request, plan, &[], &Related::Nothing).await.unwrap()
+    ledger.submit(request, plan, &[], &RequestOrigin::Other).await.unwrap()
 }
 
 /// Votes when there is no freeze and no limit.

@@ -9,8 +9,8 @@ use std::path::Path;
 /// The newest migration of the last release.
 const RELEASED: &str = include_str!("../../migrations/released");
 
-/// Creates a database with the schema of an earlier version. The schema `filled` has the newest
-/// version and contains rows.
+/// Creates a database with the schema of an earlier version. A second schema, `filled`, has the
+/// newest version and example rows.
 async fn earlier(version: i64) -> (PgPool, String) {
     let (ledger, owner_url) = fresh("upgrade").await;
     fill(&ledger).await;
@@ -56,11 +56,13 @@ async fn new_migrations_let_the_released_version_read_and_write() {
         lost.is_empty(),
         "Replicas of the released version still use this. Remove or change it after the next release: {lost:#?}"
     );
-    // Requests are inserted as whole records, so new columns are null.
+    // The last release inserts requests as whole records, with null in every new column. So new
+    // columns of `request` must allow null.
     let needs_value = |one: &&String| one.starts_with("column request.") && one.ends_with(" not null");
     let new: Vec<_> = newest.iter().filter(needs_value).filter(|one| !released.contains(one)).collect();
     assert!(new.is_empty(), "The released version cannot write to request: {new:?}");
-    // In other tables, the last release does not write new columns.
+    // In tables other than `request`, the last release leaves new columns out of its inserts. Such
+    // inserts must still work.
     for (table, columns) in written {
         let copy = format!(
             "alter table public.{table} disable trigger user;

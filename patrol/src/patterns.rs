@@ -35,14 +35,14 @@ pub enum PatternMatch {
 }
 
 impl Groups {
-    /// Finds the pattern of a message, or adds a new one.
-    pub fn place(&mut self, message: &[u8]) -> PatternMatch {
+    /// Finds the pattern of a message, or adds a new one. `hide` replaces the secrets in a text.
+    pub fn place(&mut self, message: &[u8], hide: fn(&str) -> String) -> PatternMatch {
         let line = &message[..memchr(b'\n', message).unwrap_or(message.len())];
         let shape = shape(line);
         if let Some(known) = self.shapes.get(&shape) {
             return known.map_or(PatternMatch::None, |at| PatternMatch::Known(at.into()));
         }
-        let place = self.add(pattern(&String::from_utf8_lossy(line)));
+        let place = self.add(&String::from_utf8_lossy(line), hide);
         if self.shapes.len() == SHAPES {
             self.shapes.clear();
         }
@@ -56,8 +56,20 @@ impl Groups {
         place
     }
 
-    fn add(&mut self, message: String) -> PatternMatch {
-        match nearest(self.patterns.iter().map(String::as_str), &message) {
+    fn add(&mut self, line: &str, hide: fn(&str) -> String) -> PatternMatch {
+        let find = |message: &str| nearest(self.patterns.iter().map(String::as_str), message);
+        let mut message = pattern(line);
+        let mut known = find(&message);
+        // Hide secrets before a line becomes a pattern, because a pattern can lack the name or the
+        // end of a secret (G12). A known pattern needs no hiding: it takes no words from the line.
+        if known.is_none() {
+            let hidden = hide(line);
+            if hidden != line {
+                message = pattern(&hidden);
+                known = find(&message);
+            }
+        }
+        match known {
             Some(at) => {
                 merge(&mut self.patterns[at], &message);
                 PatternMatch::Known(at)
@@ -148,7 +160,7 @@ mod tests {
     #[test]
     fn messages_that_differ_in_numbers_and_names_have_one_pattern() {
         let mut groups = Groups::default();
-        let mut place = |message: &str| groups.place(message.as_bytes());
+        let mut place = |message: &str| groups.place(message.as_bytes(), str::to_string);
         assert_eq!(place("order 17 of ann placed in 3ms"), PatternMatch::New(0));
         assert_eq!(place("order 18 of ann placed in 12ms"), PatternMatch::Known(0));
         assert_eq!(place("order 19 of bob placed in 1ms"), PatternMatch::Known(0));
@@ -168,13 +180,26 @@ mod tests {
     }
 
     #[test]
+    fn a_pattern_does_not_keep_a_secret_whose_name_it_replaces() {
+        let hide = |text: &str| match text.split_once("s3_password: ") {
+            Some((before, _)) => format!("{before}s3_password: (hidden)"),
+            None => text.to_string(),
+        };
+        let mut groups = Groups::default();
+        assert_eq!(groups.place(b"wrong s3_password: swordfish", hide), PatternMatch::New(0));
+        assert_eq!(groups.place(b"wrong s3_password: sesame", hide), PatternMatch::Known(0));
+        assert_eq!(groups.text(0), "wrong <*> (hidden)");
+    }
+
+    #[test]
     fn the_number_of_patterns_is_limited() {
         let mut groups = Groups::default();
         for number in 0..10_000_u32 {
             let word: String = number.to_string().bytes().map(|digit| char::from(digit + 49)).collect();
-            groups.place(format!("{word} {word}").as_bytes());
+            groups.place(format!("{word} {word}").as_bytes(), str::to_string);
         }
-        assert_eq!((groups.patterns.len(), groups.place(b"one more")), (MAX_PATTERNS, PatternMatch::None));
+        assert_eq!(groups.place(b"one more", str::to_string), PatternMatch::None);
+        assert_eq!(groups.patterns.len(), MAX_PATTERNS);
         assert!(groups.shapes.len() <= SHAPES);
     }
 }

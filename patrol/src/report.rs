@@ -5,8 +5,8 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The rule name of findings about new error messages.
-/// [`NEW_WARNING`] is for repeated new warnings.
+/// The rule name of findings about new error messages. Findings about new warnings use
+/// [`NEW_WARNING`].
 pub const NEW_ERROR: &str = "NewErrorMessage";
 pub const NEW_WARNING: &str = "NewWarning";
 
@@ -34,7 +34,7 @@ pub struct Finding {
     /// The last matching records.
     pub lines: Vec<String>,
     pub started: Timestamp,
-    /// `None` while the finding is active.
+    /// When the finding ended, or `None` while it is active.
     pub ended: Option<Timestamp>,
 }
 

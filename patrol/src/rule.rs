@@ -16,7 +16,7 @@ pub struct Rule {
     /// Each of these expressions must match an earlier record of the same log.
     pub after: Vec<After>,
     pub report: When,
-    /// 1 (information) to 5 (critical).
+    /// The severity, from 1 (information) to 5 (critical).
     pub severity: u8,
 }
 
@@ -77,10 +77,10 @@ pub struct After {
 /// When matching records cause a finding.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum When {
-    /// When `count` records match within the time `within`. Records with different values of the
-    /// fields `per` are counted separately.
+    /// Reports a finding when `count` records match within the time `within`. Records with
+    /// different values of the fields `per` are counted separately.
     Seen { count: u32, within: Duration, per: Vec<String> },
-    /// If no record matches for this time.
+    /// Reports a finding if no record matches for this time.
     Missing(Duration),
 }
 

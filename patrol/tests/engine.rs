@@ -219,7 +219,31 @@ fn secrets_and_personal_data_do_not_leave_the_node() {
     assert!(sent.contains("login of (email) with (hidden)") && !sent.contains("ann@"), "{sent}");
     let patterns =
         serde_json::to_string(&log.log.patterns(|text| text.replace("hunter2", "(hidden)"))).unwrap();
-    assert!(patterns.contains("login of (email) with <*>"), "{patterns}");
+    assert!(patterns.contains("login of (email) with (hidden)"), "{patterns}");
+}
+
+#[test]
+fn a_secret_in_a_named_group_does_not_leave_the_node() {
+    let login = rule("login", r"user=(?<user>\S+) token=(?<given>\S+)");
+    let mut log = Reading::new(&[Rule { report: seen(1, 60, &["given"]), ..login }]);
+    log.engine = Engine::new(log.rules.clone(), |text| text.replace("token=swordfish", "token=(hidden)"));
+    let found = log.read("refused user=ann token=swordfish\n", at(0));
+    let sent = serde_json::to_string(&found).unwrap();
+    assert!(sent.contains(r#""user":"ann""#) && !sent.contains("swordfish"), "{sent}");
+}
+
+#[test]
+fn counting_a_known_value_does_not_mask_each_line() {
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+    static MASKED_LINES: AtomicUsize = AtomicUsize::new(0);
+    let busy = Rule { report: seen(1000, 3600, &["client"]), ..rule("busy", r"client=(?<client>\S+)") };
+    let mut log = Reading::new(&[busy]);
+    log.engine = Engine::new(log.rules.clone(), |text| {
+        MASKED_LINES.fetch_add(usize::from(text.contains("asks")), Relaxed);
+        text.to_string()
+    });
+    assert!(log.read(&"client=ann asks\n".repeat(100), at(0)).is_empty());
+    assert!(MASKED_LINES.load(Relaxed) < 10);
 }
 
 #[test]

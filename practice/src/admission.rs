@@ -27,8 +27,8 @@ pub(crate) struct Hook {
     fails: bool,
 }
 
-/// Number of unanswered calls for each webhook. The second part of the key is the operation if the
-/// write was refused, and `None` if it was allowed.
+/// Number of unanswered calls, by webhook and by the operation that was refused as a result. The
+/// operation is `None` for writes that were allowed anyway.
 pub(crate) type Counts = BTreeMap<(String, Option<&'static str>), u64>;
 
 /// Returns the name that webhook rules use for a verb, such as `CREATE`.

@@ -6,8 +6,8 @@ use crate::resource::Resource;
 use base64::Engine;
 use serde_json::{Value, json};
 
-/// Annotation with the number of template versions that a DaemonSet has had.
-/// Old API versions had a field for it.
+/// Annotation with the number of template versions that a DaemonSet has had. Old API versions
+/// stored this number in a field.
 pub(crate) const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
 /// Sets all missing fields that have a default.

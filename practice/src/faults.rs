@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering::S
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The active faults of a practice cluster. Only `refuse` affects health checks and the admin API.
+/// The active faults of a practice cluster. Health checks and the admin API are affected only by
+/// the fault `refuse`.
 #[derive(Debug)]
 pub struct Faults {
     latency_us: AtomicU64,
@@ -35,7 +36,7 @@ pub struct FaultRequest {
     pub fail_code: Option<u16>,
     /// The share of calls (0.0 to 1.0) that fail at random.
     pub fail_share: Option<f64>,
-    /// Number of mutating calls that take effect, but whose connection breaks instead of an answer.
+    /// Number of mutating calls that take effect, but whose connection breaks before the answer.
     pub drop_answers: Option<u32>,
     /// Refuses all connections for this time. The fault needs a time limit, because the admin API
     /// is unreachable too and cannot end it.
@@ -44,8 +45,8 @@ pub struct FaultRequest {
     pub drop_watches: bool,
     /// Ends all open watches with an ERROR event and code 410.
     pub expire_watches: bool,
-    /// Answers new watches with HTTP status 410, as some proxies do.
-    /// A real server sends an event instead.
+    /// Answers new watches with HTTP status 410 (Gone), as some proxies do. A real API server
+    /// reports an expired watch in an event instead.
     pub watches_gone: Option<bool>,
 }
 
@@ -86,7 +87,7 @@ impl Faults {
         self.fail_code.store(code, SeqCst);
         self.fail_share_ppm.store((share.clamp(0.0, 1.0) * 1e6) as u32, SeqCst);
     }
-    /// The next `n` mutating calls take effect, but the connection breaks instead of an answer.
+    /// The next `n` mutating calls take effect, but their connection breaks before the answer.
     pub fn drop_answers(&self, n: u32) {
         self.drop_answers.store(n, SeqCst);
     }

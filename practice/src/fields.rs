@@ -73,8 +73,8 @@ impl Fields {
                 let last = depth + 1 == path.len();
                 let below = here.entry(element.clone()).or_insert_with(|| json!({}));
                 let below = below.as_object_mut().expect("trees are made of maps");
-                // If the set contains both a field and its children, the field gets the entry `.`.
-                // Paths are sorted, so parents come first.
+                // Add the entry `.` to a field if the set contains both the field and its children.
+                // Paths are sorted, so only the next path can show whether there are children.
                 if last && self.0.range(path.clone()..).nth(1).is_some_and(|next| next.starts_with(path)) {
                     below.insert(".".into(), json!({}));
                 }

@@ -146,9 +146,9 @@ impl Practice {
         self.kubeconfig_with("admin", &self.cluster.admin_token)
     }
 
-    /// Returns a kubeconfig for the user `limited`. Each permission is a resource, such as `pods`
-    /// or `deployments/scale`, with a list of verbs. The verb `*` allows everything. Calls without
-    /// permission fail with HTTP status 403.
+    /// Returns a kubeconfig for a user who has only these permissions. Each is a resource, such as
+    /// `deployments/scale`, with its verbs; `*` means all verbs. Other calls fail with HTTP status
+    /// 403.
     pub fn limited_kubeconfig(&self, allow: &[(&str, &[&str])]) -> String {
         self.kubeconfig_with("limited", &self.cluster.tokens.add_limited(allow))
     }

@@ -14,19 +14,19 @@ const CPU: &str = "practice.petrel.dev/cpu";
 
 /// Returns a pseudorandom value between 0 and 1, which depends only on `seed` and `number`.
 fn chance(seed: &str, number: i64) -> f64 {
-    // Put the number first. The last bytes hardly affect an FNV hash, so successive numbers would
-    // otherwise give similar values.
+    // Put the number before the seed. The last bytes hardly affect an FNV hash, so at the end,
+    // successive numbers would give similar values.
     (object::fnv(format!("{number}/{seed}").as_bytes()) >> 11) as f64 / (1_u64 << 53) as f64
 }
 
-/// Annotation of a workload with its usual requests per second. Its ready pods share them. Without
-/// this annotation, each pod has its own load.
+/// Annotation of a workload with its usual requests per second. The ready pods share these
+/// requests. Without this annotation, each pod has its own load.
 pub(crate) const LOAD: &str = "practice.petrel.dev/load";
 /// The CPU time of a request, in seconds.
 const COST: f64 = 0.002;
 /// The usual duration of a request, in seconds.
 const ANSWER: f64 = 0.04;
-/// The share of requests that fail in normal operation, and the share while a pod of the workload
+/// The share of HTTP requests that fail: in normal operation, and while a pod of the workload
 /// crashes.
 const FAILS: [f64; 2] = [0.0004, 0.02];
 
@@ -97,8 +97,8 @@ impl Meter {
             let bytes = memory * (0.45 + 0.12 * level + 0.03 * noise);
             return Use { cores: cpu * 0.02 + busy, bytes, requests: Some(requests), fails, takes };
         }
-        // Without requests, the usage follows a daily cycle around half of the requested resources.
-        // The noise of each pod changes every 30 seconds.
+        // A pod without simulated traffic uses about half of its resource requests, with a daily
+        // cycle. Its random noise changes every 30 seconds.
         let hour = (second as i64 % 86_400) as f64 / 3600.0;
         let wave = ((hour - 14.0) / 24.0 * std::f64::consts::TAU).cos();
         let share = (0.5 + 0.25 * wave + 0.2 * noise).max(0.02);

@@ -104,9 +104,9 @@ pub(crate) fn of(object: &Value, custom: bool) -> Vec<Manager> {
     }]
 }
 
-/// Returns the managers that a client sets in a write. An empty list, or a list with one empty
-/// entry, removes all managers. Returns `None` if the list is missing or invalid. Then the managers
-/// stay unchanged, for clients that do not know the field.
+/// Returns the field managers that a client sets explicitly in a write. `[]` and `[{}]` remove all
+/// managers. Returns `None` if `managedFields` is missing or invalid, which leaves the managers
+/// unchanged.
 fn stated(new: &Value) -> Option<Vec<Manager>> {
     let entries = new.pointer("/metadata/managedFields")?.as_array()?;
     let is_reset = match &entries[..] {

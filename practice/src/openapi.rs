@@ -46,8 +46,8 @@ pub(crate) fn kinds(registry: &Registry, of: &[&str]) -> Vec<Arc<Resource>> {
 /// Returns the OpenAPI document of a group version that has these kinds.
 pub(crate) fn document(kinds: &[Arc<Resource>]) -> Value {
     let names = |resource: &Resource| json!({"group": resource.group, "version": resource.version, "kind": resource.kind});
-    // If the document lists the parameter `fieldValidation`, clients leave the check for unknown
-    // fields to the server.
+    // Returns the OpenAPI document for these kinds. It lists the parameter `fieldValidation`, so
+    // that clients let the server check for unknown fields.
     let patch = |resource: &Arc<Resource>| {
         let parameters = json!([{"name": "fieldValidation", "in": "query"}]);
         let patch = json!({"x-kubernetes-group-version-kind": names(resource), "parameters": parameters, "responses": {}});

@@ -74,7 +74,7 @@ pub(crate) fn fold_if_long(store: &mut Store) {
 fn fold(store: &mut Store, folder: &Path) -> anyhow::Result<()> {
     let fresh = folder.join("snapshot.new");
     let mut out = BufWriter::new(File::create(&fresh).context("cannot write the snapshot")?);
-    // Write the current version into the first line. It cannot be derived from the objects, because
+    // Write the store's resource version into the first line. The objects may not show it, because
     // the last change may have been a deletion.
     writeln!(out, "{}", json!({"table": "", "version": store.version()}))?;
     for (table, object) in store.everything() {

@@ -26,7 +26,8 @@ mod tests {
         let address = (Ipv4Addr::LOCALHOST, free_port().unwrap());
         let stranger = TcpSocket::new_v4().unwrap();
         assert!(stranger.bind(address.into()).is_err());
-        // `TcpListener::bind` sets `SO_REUSEADDR`.
+        // The intended server can use the reserved port, because `TcpListener::bind` sets
+        // `SO_REUSEADDR`.
         TcpListener::bind(address).unwrap();
     }
 }

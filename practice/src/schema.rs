@@ -16,8 +16,8 @@ pub(crate) enum Shape {
     Set,
 }
 
-/// Returns the rule for server-side apply. `way` contains the field names from the root, without
-/// list entries. For custom kinds, only metadata has special rules.
+/// Returns how server-side apply merges a field. `way` is the field's path, without list entries.
+/// In custom kinds, only metadata has special rules.
 pub(crate) fn shape(way: &[&str], is_list: bool, custom: bool) -> Shape {
     let Some((field, before)) = way.split_last() else { return Shape::Granular };
     let parent = before.last().copied().unwrap_or("");
@@ -98,8 +98,8 @@ pub(crate) fn key_default(key: &str) -> Option<&'static str> {
     (key == "protocol").then_some("TCP")
 }
 
-/// Returns whether the built-in types always contain this field. `managedFields` lists only the
-/// children of such a field, not the field itself.
+/// Returns whether every built-in object has this field, such as `metadata`. `managedFields` lists
+/// only the children of such a field, not the field itself.
 pub(crate) fn always_there(field: &str) -> bool {
     matches!(
         field,

@@ -30,8 +30,8 @@ pub(crate) struct Change {
     pub version: u64,
     pub old: Option<Arc<Value>>,
     pub new: Option<Arc<Value>>,
-    /// The object that watches send.
-    /// For a deletion, this is the last state with the version of the deletion.
+    /// The object that watches send. For a deletion, this is the object's last state, with the
+    /// resource version of the deletion.
     pub shown: Arc<Value>,
 }
 

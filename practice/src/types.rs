@@ -72,8 +72,8 @@ fn fitting<'a>(field: &str, value: &'a Value, way: &str) -> Option<Misfit<'a>> {
         Value::Object(_) if STRUCTS.contains(&field) => inside(value, &here),
         Value::Object(_) if MAPS.contains(&field) => None,
         Value::Array(entries) if LISTS.contains(&field) => entries.iter().find_map(|entry| match entry {
-            // Look inside list entries only if they are containers. Other entries follow other
-            // rules: in a condition, for example, `status` is a string.
+            // Check the fields of list entries only for containers. In other entries, the same
+            // field names can have other types: in a condition, `status` is a string.
             Value::Object(_) if field.ends_with("ontainers") => inside(entry, &here),
             Value::Object(_) => None,
             other => Some((here.clone(), other, "struct")),
@@ -111,7 +111,7 @@ mod tests {
             let is = refusal(body.clone()).unwrap_or_else(|| panic!("{body} is accepted"));
             assert!(is.contains(words), "{is}");
         }
-        // A field with the value null counts as missing. A label can have any name.
+        // This object is valid: a null field counts as missing, and a label may be named `spec`.
         let fine = json!({"metadata": {"labels": {"spec": "x"}, "annotations": null}, "spec": {"replicas": 2},
             "status": {"conditions": [{"type": "Available", "status": "True"}]}});
         assert_eq!(refusal(fine), None);

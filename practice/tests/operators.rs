@@ -82,7 +82,8 @@ impl Products {
     }
 }
 
-/// Uses the product's own definition if a copy of it is next to the project's folder.
+/// Uses the product's real CustomResourceDefinition if `shared/schemas/kubernetes` next to the
+/// project's folder has a copy.
 fn with_schema(definition: &mut Value) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/schemas/kubernetes");
     let plural = definition["spec"]["names"]["plural"].as_str().unwrap();

@@ -100,7 +100,7 @@ async fn an_update_changes_the_manager_of_its_fields() {
     );
 }
 
-/// Real API servers do the same in `decodeLiveOrNew` of
+/// A patch can remove a field manager on real API servers too. See `decodeLiveOrNew` in
 /// k8s.io/apimachinery/pkg/util/managedfields/internal/fieldmanager.go.
 #[tokio::test]
 async fn a_patch_can_remove_one_field_manager() {

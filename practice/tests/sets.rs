@@ -62,7 +62,7 @@ async fn a_stateful_set_starts_updates_and_shrinks_in_order() {
     assert_eq!(world.pods("db").await.iter().map(ResourceExt::name_any).collect::<Vec<_>>(), ["db-0"]);
 }
 
-/// Kubernetes 1.34 behaves in the same way with both policies.
+/// The expected results for `OrderedReady` and `Parallel` are those of Kubernetes 1.34.
 #[tokio::test]
 async fn an_ordered_stateful_set_does_not_replace_a_pod_that_cannot_start() {
     for (policy, last) in [("OrderedReady", "db:nope"), ("Parallel", "db:1")] {
@@ -86,7 +86,7 @@ fn daemon_set(most: Value) -> Value {
         "template": {"metadata": {"labels": {"app": "agent"}}, "spec": {"containers": [{"name": "app", "image": "agent:1"}]}}}})
 }
 
-/// Kubernetes 1.34 behaves in the same way.
+/// The expected numbers of updated pods are those of Kubernetes 1.34.
 #[tokio::test]
 async fn a_node_that_is_down_uses_up_the_unavailable_pods_of_a_daemon_set() {
     for (most, updated) in [

@@ -70,8 +70,8 @@ async fn a_rolling_update_never_has_fewer_available_or_more_pods_than_it_may() {
     assert!(steps > 2);
 }
 
-/// Real controllers do the same in `syncRolloutStatus` of
-/// k8s.io/kubernetes/pkg/controller/deployment/progress.go.
+/// Real controllers also keep `ProgressDeadlineExceeded` until there is progress. See
+/// `syncRolloutStatus` in k8s.io/kubernetes/pkg/controller/deployment/progress.go.
 #[tokio::test]
 async fn an_exceeded_deadline_stays_with_the_new_generation_until_the_next_rollout_makes_progress() {
     for (strategy, fix) in [("RollingUpdate", "shop/app:1"), ("Recreate", "shop/app:2")] {

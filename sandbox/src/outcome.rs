@@ -37,7 +37,7 @@ pub struct RunReport {
     pub stdout: Output,
     pub stderr: Output,
     pub layers: Layers,
-    /// Other differences from a complete sandbox, for example a missing `/proc`.
+    /// Gaps in the isolation that `layers` does not show, for example a missing `/proc`.
     pub remarks: Vec<String>,
     /// SHA-256 digest of the command, see `digest`.
     pub script_sha256: [u8; 32],

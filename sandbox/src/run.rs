@@ -111,7 +111,8 @@ impl Sandbox {
             let err = capture_output(child.stderr.take(), &self.limits, &mut stderr, &outgoing);
             tokio::select! {
                 _ = async { tokio::join!(out, err) } => {}
-                // Without a pid namespace, a process may survive and keep the pipes open.
+                // Stop reading soon after the script has ended. Without a pid namespace, one of its
+                // processes may survive and keep the pipes open.
                 () = async { ended.notified().await; sleep(OUTPUT_DELAY).await } => {}
             }
         };
@@ -130,8 +131,8 @@ impl Sandbox {
             next.prepare();
         });
         self.check_required(&setup)?;
-        // At the output limit, we end the script by closing a pipe or the socket. Report the limit
-        // as the reason, whichever way the script ended.
+        // If the output was truncated, report the output limit as the reason for the end. Petrel
+        // stops such a script by closing a pipe or the socket, which can look like any other end.
         let ended = if stdout.truncated || stderr.truncated { ScriptEnd::Output } else { ended };
         Ok(RunReport {
             ended,
@@ -213,8 +214,8 @@ impl Sandbox {
     }
 }
 
-/// Captures one output stream.
-/// At the limit, closes the sending half of the socket to end the script. The result still arrives.
+/// Captures one output stream of the script. At the output limit, ends the script by closing the
+/// sending half of the socket. The result still arrives on the other half.
 async fn capture_output(
     stream: Option<impl AsyncRead + Unpin>,
     limits: &Limits,

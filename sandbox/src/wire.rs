@@ -69,7 +69,7 @@ pub fn send(mut socket: &UnixStream, message: &impl Serialize) -> io::Result<()>
     socket.write_all(&line)
 }
 
-/// Receives one message. Discards a second message if that has already arrived too.
+/// Receives one message. If further messages have already arrived, they may be lost.
 pub fn receive<T: DeserializeOwned>(socket: &UnixStream) -> io::Result<T> {
     let mut line = String::new();
     BufReader::new(socket).read_line(&mut line)?;

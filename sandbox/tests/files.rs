@@ -72,8 +72,9 @@ async fn a_script_cannot_run_a_file_that_it_wrote() {
     let run = async |disabled: &[Layer]| {
         sh(&Sandbox { write: vec![folder.path().into()], ..without(disabled) }, &line).await.ended
     };
-    assert_eq!(run(&[]).await, ScriptEnd::Exited(126));
-    assert_eq!(run(&[Layer::Landlock]).await, ScriptEnd::Exited(0));
+    assert_eq!(run(&[Layer::MountNamespace]).await, ScriptEnd::Exited(126));
+    assert_eq!(run(&[Layer::Landlock]).await, ScriptEnd::Exited(126));
+    assert_eq!(run(&[Layer::MountNamespace, Layer::Landlock]).await, ScriptEnd::Exited(0));
 }
 
 #[tokio::test]
@@ -106,7 +107,7 @@ async fn missing_folders_and_the_whole_root_are_refused_by_name() {
 async fn inherited_files_are_closed() {
     let mut inherited = tempfile::tempfile().expect("a file");
     rustix::io::fcntl_setfd(&mut inherited, rustix::io::FdFlags::empty()).expect("a flag");
-    // File descriptor 3 is the folder that the script lists.
+    // The script itself opens file descriptor 3, to list `/proc/self/fd`.
     let code = "opendir(my $d, '/proc/self/fd'); print join ' ', sort grep /\\d/, readdir $d";
     assert_eq!(perl(&all_layers(), code).await.stdout.text(), "0 1 2 3");
 }

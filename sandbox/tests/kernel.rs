@@ -57,8 +57,8 @@ async fn every_namespace_is_a_new_one() {
         let ours = fs::read_link(&link).expect("our namespace").display().to_string();
         let its = sh(&all_layers(), &format!("readlink {link}")).await.stdout.text();
         assert!(its.starts_with(name) && its.trim() != ours, "{layer}: {its}");
-        // Two layers cannot be switched off for this comparison. Without the pid namespace, there
-        // is no /proc to read. Without the user namespace, the other namespaces are missing too.
+        // Check that the script shares our namespace when its layer is off. Skip the pid namespace,
+        // without which there is no /proc, and the user namespace, which all others depend on.
         if !matches!(layer, Layer::PidNamespace | Layer::UserNamespace) {
             let shared = sh(&without(&[layer]), &format!("readlink {link}")).await.stdout.text();
             assert_eq!(shared.trim(), ours, "{layer}");

@@ -10,7 +10,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram, UnixListener};
 use std::process::{Child, Command};
 
-/// The layers that block signals to outside processes. Some of them are sufficient alone.
+/// The layers that block signals to processes outside the sandbox. They overlap, so some of them
+/// still block signals when the rest are off.
 const SIGNAL_LAYERS: [Layer; 5] = [
     Layer::UnprivilegedUser,
     Layer::UserNamespace,

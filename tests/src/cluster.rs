@@ -120,8 +120,9 @@ impl Cluster {
         Cluster::with_namespace(kubeconfig, Some(Arc::new(process)), audit).await
     }
 
-    /// Connects to a real cluster, and deletes the expired namespaces of killed tests. `./dev
-    /// cluster` writes an audit log and a kubeconfig for Petrel next to this kubeconfig.
+    /// Connects to a real cluster, and deletes namespaces that killed tests left behind. Looks next
+    /// to the kubeconfig for the audit log and Petrel's own kubeconfig, which `./dev cluster`
+    /// writes.
     pub async fn real(kubeconfig: PathBuf) -> Result<Cluster> {
         let (petrel, audit) =
             (kubeconfig.with_file_name("petrel.kubeconfig"), kubeconfig.with_file_name("audit.jsonl"));

@@ -118,8 +118,8 @@ impl Environment {
         Ok(())
     }
 
-    /// Stops the test's own Postgres server.
-    /// If a test fails earlier, the server stops when its files disappear.
+    /// Stops the test's own Postgres server. If the test fails before this call, the server stops
+    /// when its files are deleted.
     pub async fn stop_database(&mut self) -> Result<()> {
         self.postgres
             .take()
@@ -142,8 +142,8 @@ impl Environment {
         Ok(self)
     }
 
-    /// Uses leases of the usual length. Under high load, workers cannot renew short ones in time.
-    /// Call this function before starting a replica.
+    /// Uses production leases instead of the tests' short ones, which workers cannot renew in time
+    /// under high load. Call this before starting a replica.
     pub fn with_usual_leases(mut self) -> Result<Environment> {
         self.lease = "";
         self.write_config(8)?;

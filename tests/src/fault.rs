@@ -10,7 +10,7 @@ use std::{sync::Mutex, time::Duration};
 
 /// A fault that affects one call to the platform.
 #[derive(Clone, Copy, Debug)]
-pub enum Trouble {
+pub enum PlatformFault {
     /// Answers 429 with `Retry-After` in seconds. The call has no effect.
     TooMany(u64),
     /// Answers 500, 502 or 503 without JSON, as a proxy would. The call has no effect.
@@ -23,25 +23,25 @@ pub enum Trouble {
     Break,
 }
 
-impl Trouble {
+impl PlatformFault {
     /// Returns the response if the fault prevents the effect of the call, otherwise `None`.
     pub fn instead(self, too_many: Value) -> Option<Response> {
         match self {
-            Trouble::TooMany(seconds) => {
+            PlatformFault::TooMany(seconds) => {
                 let mut response = (StatusCode::TOO_MANY_REQUESTS, Json(too_many)).into_response();
                 response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(seconds));
                 Some(response)
             }
-            Trouble::Status(status) => {
+            PlatformFault::Status(status) => {
                 let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
                 Some((status, "<html><body>upstream connect error</body></html>").into_response())
             }
-            Trouble::Refuse(status, body) => {
+            PlatformFault::Refuse(status, body) => {
                 let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_REQUEST);
                 Some((status, [(header::CONTENT_TYPE, "application/json")], body).into_response())
             }
-            Trouble::Break => Some(no_answer()),
-            Trouble::LoseAnswer => None,
+            PlatformFault::Break => Some(no_answer()),
+            PlatformFault::LoseAnswer => None,
         }
     }
 }
@@ -72,7 +72,7 @@ pub struct Fate {
 }
 
 pub struct Faults {
-    planned: Mutex<Vec<(String, Trouble)>>,
+    planned: Mutex<Vec<(String, PlatformFault)>>,
     chances: Mutex<(Chances, StdRng)>,
 }
 
@@ -85,10 +85,10 @@ impl Faults {
         }
     }
 
-    /// Plans a fault for the next call whose name starts with `call`.
-    /// If there are several, they happen in order.
-    pub fn plan(&self, call: &str, trouble: Trouble) {
-        self.planned.lock().expect("faults").push((call.to_string(), trouble));
+    /// Plans a fault for the next call whose name starts with `call`. Several planned faults happen
+    /// in order.
+    pub fn plan(&self, call: &str, fault: PlatformFault) {
+        self.planned.lock().expect("faults").push((call.to_string(), fault));
     }
 
     /// Returns the number of planned faults that have not happened yet.
@@ -101,7 +101,7 @@ impl Faults {
     }
 
     /// Returns the planned fault for this call, if any. Each fault happens once.
-    pub fn meet(&self, call: &str) -> Option<Trouble> {
+    pub fn meet(&self, call: &str) -> Option<PlatformFault> {
         let mut planned = self.planned.lock().expect("faults");
         let index = planned.iter().position(|(name, _)| call.starts_with(name.as_str()))?;
         Some(planned.remove(index).1)
@@ -145,11 +145,11 @@ mod tests {
     #[test]
     fn planned_faults_happen_once_and_in_order() {
         let faults = Faults::new(0);
-        faults.plan("chat.", Trouble::Break);
-        faults.plan("chat.update", Trouble::LoseAnswer);
+        faults.plan("chat.", PlatformFault::Break);
+        faults.plan("chat.update", PlatformFault::LoseAnswer);
         assert!(faults.meet("views.open").is_none());
-        assert!(matches!(faults.meet("chat.update"), Some(Trouble::Break)));
-        assert!(matches!(faults.meet("chat.update"), Some(Trouble::LoseAnswer)));
+        assert!(matches!(faults.meet("chat.update"), Some(PlatformFault::Break)));
+        assert!(matches!(faults.meet("chat.update"), Some(PlatformFault::LoseAnswer)));
         assert!(faults.meet("chat.update").is_none());
     }
 }

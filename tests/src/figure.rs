@@ -22,8 +22,8 @@ pub fn percentile(sorted: &[f64], p: f64) -> f64 {
     sorted[((sorted.len() - 1) as f64 * p).round() as usize]
 }
 
-/// Prints the median and the 99th percentile of latencies in milliseconds.
-/// The target applies to the percentile.
+/// Prints the median and the 99th percentile of latencies in milliseconds. The target applies to
+/// the 99th percentile.
 pub fn latencies(name: &str, mut ms: Vec<f64>, target: &str) {
     ms.sort_by(f64::total_cmp);
     row(&format!("{name}: median"), format!("{:.1} ms", percentile(&ms, 0.5)), "");

@@ -80,7 +80,7 @@ pub fn spawn(program: &str, arguments: &[String], log: &Path) -> Result<Child> {
 }
 
 fn backfill(text: &Path, tsdb: &Path) -> Result<()> {
-    // With the default block length of two hours, promtool would read the text once per block.
+    // Use long blocks, because promtool reads the whole input once per block (default: two hours).
     let done = Command::new("promtool")
         .args(["tsdb", "create-blocks-from", "--max-block-duration=720h", "openmetrics"])
         .args([text, tsdb])

@@ -235,8 +235,8 @@ fn commit_begins(kind: u8, body: &[u8], talk: &mut Conversation) -> Option<Strin
     }
 }
 
-/// Kills the replica if the trap is for this commit.
-/// Each trap works once. Returns whether it killed the replica.
+/// Kills the replica if a test has asked for a kill at this commit. Each requested kill happens
+/// once. Returns whether the replica was killed.
 fn springs(shared: &Shared, label: &str, side: Side, pid: u32) -> bool {
     let mut trap = shared.trap.lock().unwrap();
     match trap.as_mut() {

@@ -11,8 +11,8 @@ pub(crate) const FLOORS: &str = "petrel.dev/floors";
 pub(crate) struct Floors(Vec<(Timestamp, u32)>);
 
 impl Floors {
-    /// Creates a schedule that starts at `at` and returns to the minimum `back` after `lasting`.
-    /// Returns `None` if the minimum never changes.
+    /// Creates a schedule of minimum replicas that starts at `at`. After the duration `lasting`,
+    /// the minimum returns to the value `back`. Returns `None` if the minimum would never change.
     pub(crate) fn new(
         schedule: &[forecast::capacity::replay::ScheduledMinimum],
         at: Timestamp,
@@ -66,8 +66,7 @@ impl Floors {
         self.0[self.last()].0
     }
 
-    /// Returns true if a step of the schedule has this minimum.
-    /// Otherwise, somebody else has set the minimum.
+    /// Returns true if a step of the schedule sets this minimum number of replicas.
     pub(crate) fn has(&self, replicas: &Value) -> bool {
         self.0.iter().any(|floor| *replicas == floor.1)
     }

@@ -7,6 +7,7 @@ mod spec;
 
 pub(crate) use floors::{FLOORS, Floors};
 pub(crate) use question::{
-    LoadForecast, NoStudy, RESOURCE, Study, Wish, outlook, points, ready_after, study,
+    ExplainedProposal, LoadForecast, ProposalError, ProposalOptions, RESOURCE, outlook, points, ready_after,
+    study,
 };
 pub(crate) use spec::{PREVIOUS, autoscaler, by_forecast, changed, measured, of_workload, previous, written};

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// The resource by which HPAs scale.
 pub(crate) const RESOURCE: &str = "cpu";
-/// Assumed start-up time if no pod of the workload shows it.
+/// The start-up time to assume if it cannot be measured from any pod of the workload.
 const USUAL_START_UP: Duration = Duration::from_secs(60);
 /// Start-up times are rounded up to one of these values, in seconds.
 /// This keeps the plan stable when another pod starts.
@@ -23,7 +23,7 @@ const START_UPS: [u64; 9] = [5, 15, 30, 60, 120, 180, 300, 600, 900];
 const UNLIMITED: f64 = 10.0;
 
 /// The options of the command `hpa propose`.
-pub(crate) struct Wish {
+pub(crate) struct ProposalOptions {
     /// The metric that drives the CPU usage. `None` if the CPU usage itself is the load.
     pub load: Option<String>,
     /// How far to forecast the load.
@@ -35,7 +35,7 @@ pub(crate) struct Wish {
 }
 
 /// A proposal for an autoscaler, with its reasons.
-pub(crate) struct Study {
+pub(crate) struct ExplainedProposal {
     pub hpa: Option<Value>,
     pub proposal: Proposal,
     /// The CPU usage per unit of load, for example per request per second.
@@ -49,7 +49,7 @@ pub(crate) struct Study {
 
 /// Why there is no proposal. Each message says what to do.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NoStudy {
+pub(crate) enum ProposalError {
     #[error("{0}")]
     Invalid(String),
     #[error(transparent)]
@@ -68,15 +68,15 @@ pub(crate) async fn study(
     workload: &ObjectRef,
     object: &Value,
     pods: &[Value],
-    wish: &Wish,
-) -> Result<Study, NoStudy> {
+    wish: &ProposalOptions,
+) -> Result<ExplainedProposal, ProposalError> {
     let prometheus = cluster.prometheus()?;
     let mut hpas = spec::of_workload(cluster, workload).await?;
     if hpas.len() > 1 {
         let names: Vec<&str> = hpas.iter().filter_map(|hpa| hpa["metadata"]["name"].as_str()).collect();
         let words =
             format!("{} HPAs scale this workload: {}; delete all but one", names.len(), names.join(", "));
-        return Err(NoStudy::Invalid(words));
+        return Err(ProposalError::Invalid(words));
     }
     let hpa = hpas.pop();
     let current = match &hpa {
@@ -84,7 +84,7 @@ pub(crate) async fn study(
         Some(hpa) => {
             let now = spec::autoscaler(hpa, RESOURCE).map_err(|why| {
                 let name = hpa["metadata"]["name"].as_str().unwrap_or_default();
-                NoStudy::Invalid(format!("cannot propose settings for HPA {name}: {why}"))
+                ProposalError::Invalid(format!("cannot propose settings for HPA {name}: {why}"))
             })?;
             // If Petrel changed this HPA before, compare the proposal with the original settings.
             match spec::previous(hpa) {
@@ -96,7 +96,7 @@ pub(crate) async fn study(
     let asked = ProposalInput { prometheus, workload, wish };
     let (load, relation, warnings) = asked.load().await?;
     let replicas = asked.replicas().await?.unwrap_or_else(|| wanted(object));
-    let (request, burst) = size(object).map_err(NoStudy::Invalid)?;
+    let (request, burst) = size(object).map_err(ProposalError::Invalid)?;
     let pod = Replica { request, idle: relation.idle, burst, start_up: start_up(pods) };
     let least = wish.least.unwrap_or_else(|| match &current {
         // In production, propose at least 2, because draining a node stops a single replica.
@@ -110,14 +110,14 @@ pub(crate) async fn study(
         propose(&HpaInput { load: &load, relation, pod, replicas, current, least, ahead })
     });
     let mut proposal = answered.await.map_err(|_| {
-        NoStudy::Invalid("Petrel failed to compute the proposal; please report this as a bug".into())
+        ProposalError::Invalid("Petrel failed to compute the proposal; please report this as a bug".into())
     })??;
-    // If scaling on demand is best, the proposal equals the current autoscaler, whose minimum can
-    // be below `least`.
+    // Raise the proposed minimum to the lower limit `least`. The proposal may have copied a lower
+    // minimum from the current autoscaler.
     let proposed = &mut proposal.proposed;
     proposed.min = proposed.min.max(least);
     proposed.max = proposed.max.max(proposed.min);
-    Ok(Study { hpa, proposal, relation, pod, least, warnings })
+    Ok(ExplainedProposal { hpa, proposal, relation, pod, least, warnings })
 }
 
 /// The load forecast behind an autoscaler proposal.
@@ -131,16 +131,17 @@ pub(crate) struct LoadForecast {
     pub request: f64,
 }
 
-/// Computes the same forecast as at the time of the request. Returns `None` if there is none.
+/// Computes the load forecast again, as it was at the time of the request. Returns `None` if no
+/// forecast is possible.
 pub(crate) async fn outlook(
     cluster: &Cluster,
     workload: &ObjectRef,
     object: &Value,
-    wish: &Wish,
-) -> Result<Option<LoadForecast>, NoStudy> {
+    wish: &ProposalOptions,
+) -> Result<Option<LoadForecast>, ProposalError> {
     let asked = ProposalInput { prometheus: cluster.prometheus()?, workload, wish };
     let (load, relation, _) = asked.load().await?;
-    let (request, _) = size(object).map_err(NoStudy::Invalid)?;
+    let (request, _) = size(object).map_err(ProposalError::Invalid)?;
     let (_, step) = asked.range();
     let steps = (wish.horizon.as_secs() / step.as_secs()) as usize;
     let worked = tokio::task::spawn_blocking(move || {
@@ -149,7 +150,7 @@ pub(crate) async fn outlook(
         Some(LoadForecast { series, forecast, relation, request })
     });
     worked.await.map_err(|_| {
-        NoStudy::Invalid("Petrel failed to compute the forecast; please report this as a bug".into())
+        ProposalError::Invalid("Petrel failed to compute the forecast; please report this as a bug".into())
     })
 }
 
@@ -177,7 +178,7 @@ fn scope(workload: &ObjectRef) -> MetricScope<'_> {
 struct ProposalInput<'a> {
     prometheus: &'a Prometheus,
     workload: &'a ObjectRef,
-    wish: &'a Wish,
+    wish: &'a ProposalOptions,
 }
 
 impl ProposalInput<'_> {
@@ -194,10 +195,10 @@ impl ProposalInput<'_> {
     }
 
     /// Returns the measured load, the resource usage per unit of load, and warnings.
-    async fn load(&self) -> Result<(Series, Relation, Vec<String>), NoStudy> {
+    async fn load(&self) -> Result<(Series, Relation, Vec<String>), ProposalError> {
         let (range, _) = self.range();
         let none = |metric: &str| {
-            NoStudy::Invalid(format!(
+            ProposalError::Invalid(format!(
                 "Prometheus has no sample of {metric} of {} {}; check that it is scraped",
                 self.workload.kind, self.workload.name
             ))

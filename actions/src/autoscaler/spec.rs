@@ -24,8 +24,8 @@ pub(crate) async fn of_workload(cluster: &Cluster, workload: &ObjectRef) -> Resu
     Ok(all)
 }
 
-/// Returns an external metric that Petrel serves: the forecast of a workload's load.
-/// `carries` is the load that one pod can handle.
+/// Returns the HPA metric that scales a workload by Petrel's forecast of its load. `carries` is the
+/// load that one pod can handle.
 pub(crate) fn by_forecast(name: &str, workload: &ObjectRef, load: &str, carries: f64) -> Value {
     let labels = json!({"workload": workload.name, "kind": workload.kind, "metric": load});
     let value = format!("{}m", (carries * 1000.0).max(1.0) as u64);

@@ -1,14 +1,14 @@
 //! The trait that every action implements. An action makes a plan from a target and parameters.
 
 use super::definition::Definition;
-use crate::autoscaler::NoStudy;
+use crate::autoscaler::ProposalError;
 use crate::cluster::{Cluster, ClusterError, Right};
 use crate::objects::Named;
 use crate::policy::Access;
 use crate::runbook::Runbook;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use ledger::{Blast, Flow, Ledger, Person, Plan, RequestId, Risk, Target, Verify};
+use ledger::{BlastRadius, Flow, Ledger, Person, Plan, RequestId, Risk, Target, Verify};
 use serde_json::{Map, Value};
 
 pub trait Action: Send + Sync {
@@ -31,8 +31,9 @@ pub trait Action: Send + Sync {
         vec![target.clone()]
     }
 
-    /// Returns true if the request means "go back one step". After another change, going back leads
-    /// to a different state. Petrel then ends the request instead of replacing its plan.
+    /// Returns true if the request is relative to the current state, like a rollback to the
+    /// previous revision. If the target changes before the run, Petrel ends such a request instead
+    /// of planning it again.
     fn goes_back(&self, _parameters: &Value) -> bool {
         false
     }
@@ -74,7 +75,10 @@ impl dyn Action {
 
     /// Adds the file that was attached to a command.
     pub fn attach(&self, target: &Named, parameters: &mut Value, file: &str) -> Result<(), String> {
-        let parameter = self.definition().file().ok_or_else(|| format!("{} takes no file", self.name()))?;
+        let parameter = self
+            .definition()
+            .file()
+            .ok_or_else(|| format!("{} does not accept a file; send the command without it", self.name()))?;
         parameters[parameter.key()] = file.into();
         self.check(target, parameters)
     }
@@ -95,14 +99,13 @@ pub struct PlanContext<'a> {
     pub request: RequestId,
     /// The time that the plan uses for timestamps.
     pub at: Timestamp,
-    /// Fails if the requester may not run a query, such as `describe`, in the target's cluster.
-    /// An action must call this function before it reads objects besides the target, because the
-    /// plan shows those objects (G13).
+    /// Checks that the requester may run a query, such as `describe`, in the target's cluster. Call
+    /// this before reading objects other than the target, because the plan reveals them (G13).
     pub may_read: &'a (dyn Fn(&Access) -> Result<(), String> + Sync),
     /// The person who asks for the change.
     pub person: &'a Person,
-    /// The approved rendering of a Helm chart, when a request is planned again.
-    /// Rendering the chart again could give different random values.
+    /// The rendered Helm chart that people approved. A new plan for the same request reuses it,
+    /// because rendering the chart again could give different random values.
     pub approved: Option<&'a Value>,
     /// Access to stored versions of objects. `None` only in tests without a database.
     pub ledger: Option<&'a Ledger>,
@@ -120,7 +123,7 @@ impl PlanContext<'_> {
             summary,
             steps: Vec::new(),
             diff: String::new(),
-            blast: Blast::default(),
+            blast: BlastRadius::default(),
             risk: Risk::High,
             prior: Value::Null,
             undo: Vec::new(),
@@ -138,10 +141,13 @@ pub enum PlanError {
     /// The action is not possible for this target.
     #[error("{0}")]
     Invalid(String),
+    /// An object or a Helm release does not exist. A 404 from the cluster is a `Cluster` error.
+    #[error("{0}")]
+    NotFound(String),
     /// The target is already as requested.
     #[error("nothing to do: {0}")]
     Nothing(String),
-    /// A drill or a temporary change is in the way. The request itself is not at fault.
+    /// A drill or a temporary change is in effect on the target. The request itself is valid.
     #[error("{0}")]
     Occupied(String),
     /// Petrel is busy. A retry can succeed.
@@ -152,10 +158,10 @@ pub enum PlanError {
     Cluster(#[from] ClusterError),
 }
 
-impl From<NoStudy> for PlanError {
-    fn from(error: NoStudy) -> Self {
+impl From<ProposalError> for PlanError {
+    fn from(error: ProposalError) -> Self {
         match error {
-            NoStudy::Cluster(error) => PlanError::Cluster(error),
+            ProposalError::Cluster(error) => PlanError::Cluster(error),
             error => PlanError::Invalid(error.to_string()),
         }
     }

@@ -150,7 +150,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         return Err(PlanError::Nothing("all objects already match the file".into()));
     }
     let (mut steps, mut undo, mut prior, mut diffs) = (Vec::new(), Vec::new(), Map::new(), String::new());
-    let (mut blast, mut verify) = (Blast::default(), Verify { conditions: Vec::new(), within_s: PATIENCE_S });
+    let (mut blast, mut verify) =
+        (BlastRadius::default(), Verify { conditions: Vec::new(), within_s: PATIENCE_S });
     for change in &changes {
         let ObjectChange { object, before, after, body } = change;
         let (named, body) = (label(object, Some(&context.target.name)), body.clone());
@@ -181,20 +182,20 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         let differs =
             |at: &str| before.as_ref().is_some_and(|before| before.pointer(at) != after.pointer(at));
         let pods = ["/spec/template", "/spec/jobTemplate", "/spec/containers", "/spec/initContainers"];
-        // If the pods have access to their node, every change of the spec is dangerous, even a new
-        // schedule of a CronJob.
+        // For pods with access to their node, treat every change of the spec as dangerous, even a
+        // new schedule of a CronJob.
         pods.into_iter().any(differs) || differs("/spec") && !node_access(after).is_empty()
     };
     let is_high = |change: &ObjectChange| {
         POWERFUL.contains(&change.object.kind.as_str())
             || replaces_pods(change)
             || change.before.as_ref().is_some_and(|before| scales_to_zero(before, &change.after))
-            || !new_powers(change).is_empty()
+            || !new_privileges(change).is_empty()
     };
     let risk =
         if blast.with_person.is_some() || changes.iter().any(is_high) { Risk::High } else { Risk::Medium };
-    blast.notes.extend(changes.iter().flat_map(new_powers));
-    blast.facts.push((Blast::OBJECTS.into(), format!("{new} new, {} changed", changes.len() - new)));
+    blast.notes.extend(changes.iter().flat_map(new_privileges));
+    blast.facts.push((BlastRadius::OBJECTS.into(), format!("{new} new, {} changed", changes.len() - new)));
     Ok(Plan {
         steps,
         diff: diffs,
@@ -215,7 +216,7 @@ pub(super) fn scales_to_zero(before: &Value, after: &Value) -> bool {
 }
 
 /// Returns warnings about powers that pods get through a change.
-pub(super) fn new_powers(change: &ObjectChange) -> Vec<String> {
+pub(super) fn new_privileges(change: &ObjectChange) -> Vec<String> {
     if change.after.is_null() {
         return Vec::new();
     }
@@ -245,7 +246,8 @@ fn takes_token(change: &ObjectChange) -> Option<String> {
 fn weakens_pod_security(change: &ObjectChange) -> Option<String> {
     let level = |namespace: &Value| text(namespace, "/metadata/labels/pod-security.kubernetes.io~1enforce");
     let (old, new) = (change.before.as_ref().map(level).unwrap_or_default(), level(&change.after));
-    // Without the label, the default of the cluster applies, which can be stricter than privileged.
+    // An empty Pod Security level means that the cluster's default applies. Rank it above
+    // `privileged`, because the default can be stricter.
     let strength =
         |level: &str| ["privileged", "", "baseline", "restricted"].iter().position(|one| *one == level);
     let now = if new.is_empty() { "the default of the cluster" } else { new.as_str() };
@@ -318,7 +320,7 @@ async fn attempt(
 pub(super) async fn rollout(
     context: &PlanContext<'_>,
     change: &ObjectChange,
-    blast: &mut Blast,
+    blast: &mut BlastRadius,
     verify: &mut Verify,
 ) -> Result<()> {
     let ObjectChange { object: reference, before, after, .. } = change;
@@ -373,6 +375,6 @@ mod tests {
         let after = json!({"type": "kubernetes.io/service-account-token", "metadata": metadata});
         let object = ObjectRef::new("v1", "Secret", Some("shop"), "key");
         let change = ObjectChange { object, before: None, after, body: Value::Null };
-        assert_eq!(new_powers(&change), ["Secret key gets a token of the service account admin"]);
+        assert_eq!(new_privileges(&change), ["Secret key gets a token of the service account admin"]);
     }
 }

@@ -115,9 +115,8 @@ fn list_patch(list: &str, merge_key: &str, old: &[Value], new: &[Value], patch: 
     patch.insert(list.to_string(), Value::Array(items));
 }
 
-/// Returns the object that Helm creates from a live object, by a three-way merge.
-/// Helm sets the fields of the new manifest, and removes fields that only the old manifest has.
-/// `list` is the name of the field that contains the value.
+/// Predicts the object after Helm's three-way merge. Helm sets the fields of the new manifest, and
+/// removes fields that only the old manifest has. `list` is the name of the field being merged.
 pub fn three_way(list: &str, old: &Value, new: &Value, live: &Value) -> Value {
     match (new, live) {
         (Value::Object(new), Value::Object(live)) => {
@@ -140,7 +139,8 @@ pub fn three_way(list: &str, old: &Value, new: &Value, live: &Value) -> Value {
             let position = |item: &Value| live.iter().position(|other| other[key] == item[key]);
             let is_foreign = |item: &&Value| find(new, item).is_null() && find(old, item).is_null();
             let mut foreign = live.iter().filter(is_foreign).peekable();
-            // The manifest decides the order of its items. Items of others stay between them.
+            // Order the list like the new manifest. Items that exist only in the live object keep
+            // their position relative to the other items.
             let mut all = Vec::new();
             for item in new {
                 while let Some(earlier) = foreign.next_if(|other| position(other) < position(item)) {

@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::objects::text;
 use crate::query::selector;
 use futures::future::try_join_all;
-use ledger::{Blast, ObjectRef};
+use ledger::{BlastRadius, ObjectRef};
 use serde_json::Value;
 
 /// Maximum number of objects that Petrel reads for one target.
@@ -34,5 +34,5 @@ pub(crate) async fn chosen(cluster: &Cluster, target: &ObjectRef) -> Result<Vec<
 
 /// Returns a fact for the card, such as `100 Nodes`.
 pub(crate) fn counted(kind: &str, count: usize) -> (String, String) {
-    (Blast::OBJECTS.into(), format!("{count} {kind}{}", if count == 1 { "" } else { "s" }))
+    (BlastRadius::OBJECTS.into(), format!("{count} {kind}{}", if count == 1 { "" } else { "s" }))
 }

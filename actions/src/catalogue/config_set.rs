@@ -141,9 +141,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                 Reads::Always if !all => others.push(workload.words()),
                 _ if workload.is_paused() || workload.updates_on_delete() => {
                     let words = workload.words();
-                    plan.blast
-                        .notes
-                        .push(format!("{words} does not roll out, so its pods keep the old values"));
+                    plan.blast.notes.push(format!(
+                        "{words} is paused or uses OnDelete updates, so its pods keep the old values"
+                    ));
                 }
                 Reads::Always | Reads::AtStart => {
                     restart(&workload, &at, &mut plan).await?;

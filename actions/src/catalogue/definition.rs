@@ -24,8 +24,8 @@ pub struct Definition {
     pub parameters: &'static [Parameter],
     /// An example of a complete command.
     pub example: &'static str,
-    /// The usual risk. Rules must verify steps with more than low risk.
-    /// The risk of a plan depends on the state of the cluster.
+    /// The usual risk of the action; a single plan can have a different risk. A healing rule must
+    /// verify each step whose usual risk is above low.
     pub risk: Risk,
     /// Kubernetes permissions to plan, run, verify and undo the action.
     pub rights: &'static [(&'static [Verb], &'static [RbacResource])],
@@ -34,8 +34,8 @@ pub struct Definition {
 /// The objects that an action works on.
 pub struct Targets {
     pub kinds: &'static [&'static str],
-    /// Why the action refuses other kinds of targets.
-    /// Completes "a DaemonSet ...", for example `cannot be paused`.
+    /// The end of the error message for a target of an unsupported kind, such as `cannot be paused`
+    /// in "a DaemonSet cannot be paused".
     pub refusal: &'static str,
     /// The target may be a list of names (`node/n1,n2`) or a label selector (`node/pool=gpu`).
     pub many: bool,
@@ -60,7 +60,8 @@ impl Targets {
     /// Splits a target into kind and name. The kind is optional if the action has only one.
     fn split<'t>(&self, text: &'t str) -> Result<(&'static str, &'t str), String> {
         match (text.split_once('/'), self.kinds) {
-            // Refuse `drain node`, which lacks a name. But accept a custom object called `events`.
+            // Read a word without a slash as the target's name, except for a built-in kind, as in
+            // `drain node`. In actions for custom kinds, every such word is a name, even `events`.
             (None, [kind]) if by_word(text).is_none() || by_word(kind).is_none() => Ok((kind, text)),
             (Some((word, name)), kinds) => match kinds.iter().find(|kind| kind.eq_ignore_ascii_case(word)) {
                 Some(kind) => Ok((kind, name)),

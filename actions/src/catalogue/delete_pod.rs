@@ -48,7 +48,7 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             text(pod, "/spec/nodeName")
         )));
     }
-    let mut blast = Blast { pods: 1, of: 1, ..Blast::default() };
+    let mut blast = BlastRadius { pods: 1, of: 1, ..BlastRadius::default() };
     budgets(&subject.cluster, subject.reference.namespace.as_deref())
         .await?
         .on(std::slice::from_ref(pod), &mut blast);
@@ -69,9 +69,9 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                 Err(why) => blast.notes.push(format!("the number of pods of its workload is unknown: {why}")),
             }
             if WORKLOADS.contains(&workload.kind.as_str()) {
-                // A dry run of an empty patch makes the cluster warn if it would refuse the new
-                // pod.
-                // Ignore errors: Petrel may delete the pod without the right to patch its workload.
+                // Send an empty patch as a dry run, so that the cluster warns if it would refuse
+                // the replacement pod. Ignore errors, because deleting a pod needs no right to
+                // patch its workload.
                 let _ = subject.cluster.patch(&workload, PatchKind::Merge, &json!({}), true).await;
                 conditions.push(Condition::RolloutComplete { object: workload });
             }
@@ -89,7 +89,7 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let summary = format!("delete {}", subject.words());
     Ok(Plan {
         steps: vec![Step::Delete { object: subject.reference.clone(), grace_period_seconds: None }],
-        diff: diff_removed(&telling(pod)),
+        diff: diff_removed(&shown_fields(pod)),
         blast,
         risk,
         verify: Verify { conditions, within_s: WITHIN_S + grace },
@@ -98,7 +98,7 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 }
 
 /// Returns the fields of the pod that people see. Its uid binds the approval to this pod.
-fn telling(pod: &Value) -> Value {
+fn shown_fields(pod: &Value) -> Value {
     let owner = controller(pod).map(|owner| format!("{} {}", text(owner, "/kind"), text(owner, "/name")));
     let containers = items(&pod["spec"]["containers"]);
     let images: Vec<&Value> = containers.map(|container| &container["image"]).collect();
@@ -112,8 +112,8 @@ fn telling(pod: &Value) -> Value {
     })
 }
 
-/// Returns the workload that will replace the pod, and its number of pods or why that is unknown.
-/// For a pod of a ReplicaSet, this is the owner of the ReplicaSet.
+/// Returns the workload that will replace the pod, such as its Deployment. Also returns the
+/// workload's number of pods, or the reason why Petrel cannot count them.
 async fn owner(subject: &LiveTarget) -> Result<Option<(ObjectRef, Result<u32, String>)>, ClusterError> {
     let namespace = subject.reference.namespace.clone();
     let reference = |owner: &Value| ObjectRef {

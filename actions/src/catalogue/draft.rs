@@ -8,7 +8,7 @@ use crate::cluster::ClusterError;
 use crate::objects::{configured, diff};
 use futures::TryFutureExt;
 use futures::future::try_join;
-use ledger::{Blast, Condition, PatchKind, Plan, Risk, Step, Verify};
+use ledger::{BlastRadius, Condition, PatchKind, Plan, Risk, Step, Verify};
 use serde_json::{Value, json};
 
 /// How often to plan again if the object changes between reading it and the dry run.
@@ -21,9 +21,9 @@ pub struct Draft {
     pub change: Value,
     /// The object after the change, according to the dry run.
     pub after: Value,
-    /// The change sets `spec.replicas`. Other diffs leave this field out.
+    /// True if the change sets `spec.replicas`. If false, the diff leaves this field out.
     pub about_replicas: bool,
-    pub blast: Blast,
+    pub blast: BlastRadius,
     pub risk: Risk,
     /// Conditions that must be true after the change.
     pub conditions: Vec<Condition>,
@@ -32,15 +32,17 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Tries a change. The draft has medium risk, no impact and no conditions.
+    /// Creates a draft from a dry run of a change. The draft has medium risk, no impact and no
+    /// conditions.
     pub async fn new(subject: &LiveTarget, kind: PatchKind, change: Value) -> Result<Draft> {
         let after = subject.dry_run(kind, &change).await?;
-        let (summary, blast, conditions) = (String::new(), Blast::default(), Vec::new());
+        let (summary, blast, conditions) = (String::new(), BlastRadius::default(), Vec::new());
         let (about_replicas, risk, within_s) = (false, Risk::Medium, 60);
         Ok(Draft { summary, kind, change, after, about_replicas, blast, risk, conditions, within_s })
     }
 
-    /// Tries a change of the pod template. Adds the impact and the conditions of the rollout.
+    /// Creates a draft from a dry run of a change to the pod template. Adds the impact and the
+    /// conditions of the rollout.
     pub async fn rollout(subject: &LiveTarget, kind: PatchKind, change: Value) -> Result<Draft> {
         let blast = subject.blast().err_into::<PlanError>();
         let (mut blast, draft) = try_join(blast, Draft::new(subject, kind, change)).await?;
@@ -54,7 +56,7 @@ impl Draft {
     pub fn plan(mut self, context: PlanContext<'_>, subject: &LiveTarget) -> Result<Plan> {
         let diff = diff(&subject.object, &self.after, self.about_replicas);
         if diff.is_empty() {
-            let why = format!("the cluster would not change anything about {}", subject.words());
+            let why = format!("a dry run shows that {} would not change", subject.words());
             return Err(PlanError::Nothing(why));
         }
         if loss::warn(&subject.reference, &subject.object, &self.after, &mut self.blast) {

@@ -54,7 +54,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     if pods.is_empty() && !nodes.iter().any(|node| is_open(&node)) {
         return Err(PlanError::Nothing(format!("there are no pods to move on {}", nodes_in_words(&names))));
     }
-    let mut blast = Blast { pods: pods.len() as u32, of: pods.len() as u32, ..Blast::default() };
+    let mut blast = BlastRadius { pods: pods.len() as u32, of: pods.len() as u32, ..BlastRadius::default() };
     blast.facts.push(counted("Node", nodes.len()));
     budgets(cluster, None).await?.respected(&pods, &mut blast);
     let lost = lost(&pods);
@@ -62,7 +62,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         return Err(PlanError::Invalid(format!("{}. Add --force to move them anyway", lost.join("; "))));
     }
     blast.notes.extend(lost);
-    // Like `kubectl drain`, do not demand --force for these volumes.
+    // Warn about ephemeral volumes, but do not demand `--force` for them. `kubectl drain` does not
+    // demand it either.
     if pods.iter().any(|pod| short_lived_volumes(pod).contains(&"ephemeral")) {
         blast.notes.push("the data in the ephemeral volumes of the pods is lost".into());
     }

@@ -11,8 +11,8 @@ use crate::cluster::{JOBS, NAMESPACES, SERVICES, VIRTUAL_SERVICES, WEBHOOKS};
 use crate::objects::{accept, text};
 use ledger::Target;
 
-/// A StatefulSet stays stuck in a broken rollout, even after its template is restored.
-/// A DaemonSet with a fault would affect every node.
+/// The error text for a drill on a StatefulSet or DaemonSet. A StatefulSet stays stuck in a broken
+/// rollout even after its template is restored. A faulty DaemonSet would affect every node.
 const WHY_NOT: &str = "cannot be reverted reliably after a drill";
 
 pub struct Drill;
@@ -108,9 +108,8 @@ impl DrillFault {
         })
     }
 
-    /// Returns the change of the first container, and a description of the fault.
-    /// Also returns the path and the value of the field that shows whether the fault still exists.
-    /// Returns `None` if the fault changes no container.
+    /// Returns how this fault changes a container: the patch, the path and value of the faulty
+    /// field, and a description. Returns `None` if the fault changes no container.
     fn change(self, container: &Value) -> Option<(Value, &'static str, Value, &'static str)> {
         Some(match self {
             DrillFault::PodKill | DrillFault::NetworkDelay => return None,
@@ -119,8 +118,8 @@ impl DrillFault {
                 (json!({"command": command}), "command", command, "gets a command that does not exist")
             }
             DrillFault::Oom => {
-                // Container runtimes start no container with less memory.
-                // Change the request too, because it must not be above the limit.
+                // 8Mi is about the lowest memory limit with which container runtimes start a
+                // container. Lower the memory request too, because it must not be above the limit.
                 let least = json!("8Mi");
                 let mut resources = json!({"limits": {"memory": least}});
                 if container["resources"]["requests"]["memory"].is_string() {
@@ -147,7 +146,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         return drill_staged::plan(context, staged, within_s).await;
     }
     let Some(fault) = DrillFault::read(word) else {
-        return Err(PlanError::Invalid(format!("there is no fault {word}")));
+        return Err(PlanError::Invalid(format!("there is no fault '{word}'; `help drill` lists the faults")));
     };
     if fault == DrillFault::NetworkDelay {
         return delay(context, within_s).await;

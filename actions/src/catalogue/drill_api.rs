@@ -6,7 +6,7 @@ use super::action::{PlanContext, PlanError};
 use super::drill_staged::NOTE;
 use crate::cluster::ClusterError;
 use crate::objects::{diff_new, text};
-use ledger::{Blast, Condition, ObjectRef, Plan, Step, Target, Verify};
+use ledger::{BlastRadius, Condition, ObjectRef, Plan, Step, Target, Verify};
 use serde_json::{Value, json};
 
 const API_VERSION: &str = "admissionregistration.k8s.io/v1";
@@ -14,8 +14,8 @@ const KIND: &str = "ValidatingWebhookConfiguration";
 /// A reserved IP address that never responds (RFC 5737, TEST-NET-1).
 const NOBODY: &str = "https://192.0.2.1/petrel-drill";
 const POINTER: &str = "/webhooks/0/clientConfig/url";
-/// Drills are not allowed in these namespaces.
-/// Without the cluster's own components, nodes would be lost.
+/// Drills are not allowed in these namespaces. They contain the cluster's own components, whose
+/// failure could take nodes down.
 const SPARED: [&str; 3] = ["kube-system", "kube-public", "kube-node-lease"];
 const MAX_PODS: u32 = 10_000;
 
@@ -107,13 +107,13 @@ pub(super) async fn plan(
     Ok(Plan {
         resource_version: text(&seen, "/metadata/resourceVersion"),
         diff: diff_new(&created),
-        blast: Blast {
+        blast: BlastRadius {
             facts: vec![("Pods there".into(), pods.len().to_string())],
             notes: vec![
                 "this affects Petrel's own changes there, too; running pods continue, and objects can be deleted".into(),
                 NOTE.into(),
             ],
-            ..Blast::default()
+            ..BlastRadius::default()
         },
         steps: vec![Step::Create { object: object.clone(), body }],
         undo: vec![Step::Delete { object: object.clone(), grace_period_seconds: None }],

@@ -4,7 +4,7 @@
 
 use super::action::{PlanContext, PlanError};
 use crate::objects::diff;
-use ledger::{Blast, Condition, ObjectRef, PatchKind, Plan, Step, Target, Verify};
+use ledger::{BlastRadius, Condition, ObjectRef, PatchKind, Plan, Step, Target, Verify};
 use serde_json::{Value, json};
 
 /// The note on the plan of every drill.
@@ -76,7 +76,7 @@ pub(super) async fn plan(context: PlanContext<'_>, fault: Staged, within_s: u32)
         resource_version: text("/metadata/resourceVersion").unwrap_or_default(),
         steps: vec![patch(change(fault.name.into()))],
         diff: diff(&seen, &after, false),
-        blast: Blast { notes: vec![NOTE.into()], ..Blast::default() },
+        blast: BlastRadius { notes: vec![NOTE.into()], ..BlastRadius::default() },
         prior: change(Value::Null),
         undo: vec![patch(change(Value::Null))],
         verify: Verify { conditions: vec![changed], within_s },

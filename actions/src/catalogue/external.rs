@@ -18,7 +18,11 @@ const WITHIN: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::fro
 const DEFINITION: Definition = Definition {
     name: EXTERNAL,
     about: "Ask people to approve something that Petrel does not run, such as a step of a pipeline",
-    targets: Targets { kinds: &["Namespace"], refusal: "has no approvals of its own", many: false },
+    targets: Targets {
+        kinds: &["Namespace"],
+        refusal: "cannot be the target of an external approval",
+        many: false,
+    },
     parameters: &[
         Parameter::after_target("title", Kind::Text, "What people approve: \"Deploy web 1.4\""),
         Parameter::option("details", Kind::Text, "What people need to know for the decision"),
@@ -58,7 +62,7 @@ impl Action for External {
                 ));
             }
             if hide(text) != text {
-                return Err(format!("{name}: it seems to contain a secret; remove that"));
+                return Err(format!("{name}: the text seems to contain a secret; remove the secret"));
             }
         }
         Ok(())
@@ -76,15 +80,15 @@ fn plan(context: PlanContext<'_>) -> Plan {
             |(name, value): (&String, &Value)| format!("{name}={}", value.as_str().unwrap_or_default());
         labels.iter().map(label).collect::<Vec<_>>().join(", ")
     });
-    let impact = (Blast::OBJECTS, Some("outside Petrel".to_string()));
+    let impact = (BlastRadius::OBJECTS, Some("outside Petrel".to_string()));
     let facts =
         [impact, ("Details", given("details")), ("Labels", labels), ("Started by", given("started_by"))];
     let facts = facts.into_iter().filter_map(|(label, value)| Some((label.to_string(), value?)));
     Plan {
-        blast: Blast {
+        blast: BlastRadius {
             facts: facts.collect(),
             with_person: Some("Petrel cannot assess an external change".into()),
-            ..Blast::default()
+            ..BlastRadius::default()
         },
         ..context.blank_plan(given("title").unwrap_or_default())
     }

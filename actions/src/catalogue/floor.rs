@@ -72,15 +72,15 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let replicas = subject.replicas();
     let patch = |body: Value| Step::Patch { object: object.clone(), kind: PatchKind::Merge, body };
     let end = if is_last { "; the schedule is over" } else { "" };
-    let mut blast = Blast {
+    let mut blast = BlastRadius {
         pods: due.saturating_sub(replicas),
         of: replicas,
         change: PodChange::Added,
-        ..Blast::default()
+        ..BlastRadius::default()
     };
     blast.facts.push(("Schedule".into(), format!("step {} of {}", index + 1, floors.last() + 1)));
-    // Add the warning only as a note, without demanding an approval.
-    // A person already saw the warning when they approved the schedule.
+    // Warn about the loss of volume claims, but demand no approval for it. A person already saw
+    // this warning when they approved the schedule.
     blast.notes.extend(super::loss::by_autoscaler(&subject.object));
     let verify = Verify {
         conditions: conditions(&subject, &object, &then, &mut blast.notes).await?,

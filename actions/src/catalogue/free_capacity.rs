@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// Maximum number of nodes or pods in one list. Larger clusters are not counted.
 const MAX_OBJECTS: u32 = 20_000;
-/// Time limit for reading. A plan may take ten seconds in all.
+/// Time limit for reading nodes and pods. It must fit into the ten seconds that planning may take.
 const PATIENCE: Duration = Duration::from_secs(4);
 /// Number of nodes whose pods are read at the same time.
 const AT_ONCE: usize = 8;
@@ -29,7 +29,7 @@ impl FreeCapacity {
     /// Checks whether the nodes have room for `wanted` more pods like this one.
     /// Starts with a few nodes, because a large cluster has many pods and usually enough room.
     pub async fn on(cluster: &Cluster, pod_spec: &Value, wanted: u32) -> FreeCapacity {
-        if let Some(why) = beyond_us(pod_spec) {
+        if let Some(why) = unsupported_constraint(pod_spec) {
             return FreeCapacity::Unknown(why.into());
         }
         match tokio::time::timeout(PATIENCE, read(cluster, pod_spec, wanted)).await {
@@ -89,7 +89,7 @@ where
 }
 
 /// Returns why free capacity cannot be computed: the pod has affinity or topology spread rules.
-fn beyond_us(pod_spec: &Value) -> Option<&'static str> {
+fn unsupported_constraint(pod_spec: &Value) -> Option<&'static str> {
     let affinity = &pod_spec["affinity"];
     let required = "requiredDuringSchedulingIgnoredDuringExecution";
     let has = |kind: &str| affinity[kind][required].as_array().is_some_and(|terms| !terms.is_empty());
@@ -231,6 +231,6 @@ mod tests {
     #[test]
     fn with_affinity_between_pods_the_room_is_unknown() {
         let apart = json!({"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "kubernetes.io/hostname"}]}}});
-        assert!(beyond_us(&apart).is_some() && beyond_us(&json!({})).is_none());
+        assert!(unsupported_constraint(&apart).is_some() && unsupported_constraint(&json!({})).is_none());
     }
 }

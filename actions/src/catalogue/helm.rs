@@ -17,9 +17,6 @@ const MAX_DEPTH: usize = 32;
 
 const FORCE: &str = "--force-conflicts";
 
-/// The start of the error text about a missing release. See [`super::means_not_found`].
-pub(super) const NO_RELEASE: &str = "there is no release";
-
 const TARGETS: Targets = Targets { kinds: &[RELEASE], refusal: "is not a Helm release", many: false };
 
 const CHART: [Parameter; 5] = [
@@ -163,8 +160,8 @@ fn nested(pairs: &Value) -> Value {
     all
 }
 
-/// Returns false if `helm --set` would read several values, as in `image.tag=1.5,replicas=9`.
-/// The policy would see only the first name.
+/// Returns true if `helm --set` reads the text as one value. In `image.tag=1.5,replicas=9`, Helm
+/// reads two values, but the policy would see only `image.tag`.
 fn is_single(value: &str) -> bool {
     match value.strip_prefix('{') {
         // `helm` reads text after the closing brace as another value.
@@ -180,8 +177,8 @@ struct ReleaseChange {
     chart: Value,
     /// The release after the command. `None` if it is removed.
     after: Option<Release>,
-    /// How many objects `helm` tried to read from the cluster, to detect charts that use `lookup`.
-    /// `None` skips that check.
+    /// How many objects `helm` tried to read from the cluster. Too many reads show that the chart
+    /// uses the template function `lookup`. `None` turns this check off.
     reads: Option<usize>,
     undo: Option<Vec<String>>,
     summary: String,
@@ -197,13 +194,17 @@ async fn plan(context: PlanContext<'_>, asked: HelmCommand) -> Result<Plan> {
         Some(installed) => change(&context, asked, &release, &history, installed).await?,
         None if asked == HelmCommand::Install => install(&context, &release).await?,
         None => {
-            return Err(PlanError::Invalid(format!("{NO_RELEASE} {}; `releases` lists them", release.name)));
+            return Err(PlanError::NotFound(format!(
+                "there is no release {}; `releases` lists them",
+                release.name
+            )));
         }
     };
     let none = Release::default();
     let old = installed.as_ref().map_or(&none, |installed| &installed.content);
     let new = after.as_ref().unwrap_or(&none);
-    // Helm 4 installs with server-side apply, and then keeps the method of the release.
+    // Helm 4 installs with server-side apply. Later commands use the apply method that the release
+    // already has.
     let is_server_side =
         installed.is_none() || old.is_server_side() && command.iter().any(|word| word == FORCE);
     let Comparison { diff, blast, verify, objects, deletes, undo_deletes } =
@@ -281,10 +282,7 @@ async fn change(
     let (name, (newest, _)) = (&release.name, &history[0]);
     match asked {
         HelmCommand::Install => invalid(format!("there is a release {name} already; use helm-upgrade")),
-        HelmCommand::Upgrade if newest.is_pending() => invalid(format!(
-            "release {name} is {}: if nobody is changing it now, repair it with helm-rollback",
-            newest.status
-        )),
+        HelmCommand::Upgrade if newest.is_pending() => invalid(pending(name, &newest.status)),
         HelmCommand::Upgrade => upgrade(context, release, *number, before).await,
         HelmCommand::Rollback => {
             let wanted = context.parameters["to"].as_u64();
@@ -306,6 +304,16 @@ async fn change(
             summary: format!("uninstall release {name} ({})", before.chart_name()),
         }),
     }
+}
+
+/// Says how to repair a release whose last change is in progress or was interrupted.
+fn pending(name: &str, status: &str) -> String {
+    let repair = match status {
+        // There is no earlier revision to roll back to.
+        "pending-install" => "remove it with helm-uninstall, and install it again",
+        _ => "repair it with helm-rollback",
+    };
+    format!("release {name} is {status}: if nobody is changing it now, {repair}")
 }
 
 async fn install(context: &PlanContext<'_>, release: &ObjectRef) -> Result<ReleaseChange> {
@@ -334,7 +342,8 @@ async fn upgrade(
     let command = with_force("upgrade", before);
     let trial = [&command[..], &["--reset-then-reuse-values".to_string()]].concat();
     let Rendered { release: after, chart, reads } = render(context, release, &trial, version, before).await?;
-    // After a failure, Helm compares with an earlier revision.
+    // Do not count Helm's reads to detect `lookup` unless the last revision is deployed. Otherwise
+    // Helm compares with an earlier revision, and the expected number of reads is unknown.
     let reads = (before.info.status == "deployed").then_some(reads);
     let (from, to) = (before.chart_name(), after.chart_name());
     let change = if from == to { format!("values of {to}") } else { format!("{from} to {to}") };
@@ -394,7 +403,7 @@ async fn render(
         set.extend(["--set".to_string(), format!("{name}={}", value.as_str().unwrap_or_default())]);
     }
     let values = context.parameters["values"].as_str().unwrap_or_default();
-    // The chart can write its values into an error.
+    // Collect the secret values to hide them in errors, because a chart can quote its values there.
     let secrets = Secrets::of([&before.config, &context.parameters["values"]]);
     let _turn = helm::turn(context.person).await.ok_or_else(busy)?;
     let rendered = async {
@@ -429,6 +438,12 @@ mod tests {
             let refused = typed(secret).unwrap_err();
             assert!(refused.contains("below the command") && !refused.contains("hunter2"), "{refused}");
         }
+    }
+
+    #[test]
+    fn an_interrupted_installation_cannot_be_rolled_back() {
+        assert!(pending("web", "pending-install").contains("helm-uninstall"));
+        assert!(pending("web", "pending-upgrade").contains("helm-rollback"));
     }
 
     #[test]

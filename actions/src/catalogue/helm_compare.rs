@@ -14,13 +14,14 @@ use std::collections::BTreeSet;
 /// Seconds until a release without workloads must be complete.
 const PATIENCE_S: u32 = 300;
 
-/// The two revisions. A release that does not exist is empty.
+/// The revisions of a Helm release before and after a command. If the release does not exist at one
+/// of these times, that revision is empty.
 pub struct Transition<'a> {
     pub asked: HelmCommand,
     pub old: &'a Release,
     pub new: &'a Release,
-    /// How many objects `helm` tried to read from the cluster, to detect charts that use `lookup`.
-    /// `None` skips that check.
+    /// How many objects `helm` tried to read from the cluster. Too many reads show that the chart
+    /// uses the template function `lookup`. `None` turns this check off.
     pub reads: Option<usize>,
     pub is_server_side: bool,
 }
@@ -28,7 +29,7 @@ pub struct Transition<'a> {
 /// What approvers see, and what `helm` may do.
 pub struct Comparison {
     pub diff: String,
-    pub blast: Blast,
+    pub blast: BlastRadius,
     pub verify: Verify,
     /// The release, and all objects that `helm` may change.
     pub objects: Vec<ObjectRef>,
@@ -75,7 +76,7 @@ pub async fn compare(
     check_hooks(context, &changes, &old_hooked, &mut hooked).await?;
     diff.push_str(&hooks(namespace, &hooked, &copies));
 
-    let mut blast = Blast::default();
+    let mut blast = BlastRadius::default();
     let mut verify = Verify { conditions: Vec::new(), within_s: PATIENCE_S };
     impact(context, &changes, &hooked, &mut blast, &mut verify).await?;
     blast.notes.extend(hidden_copies(namespace, &changes, &hooked, &copies));
@@ -87,7 +88,8 @@ pub async fn compare(
 
     let of_hooks = || hooked.iter().map(|one| &one.object);
     let removed = changes.iter().filter(|change| change.after.is_null()).map(|change| &change.object);
-    // An undo must not delete objects that the release has only adopted.
+    // An undo may delete only objects that the command creates, not existing objects that the
+    // release adopts.
     let added = changes.iter().filter(|change| change.before.is_none()).map(|change| &change.object);
     let deletes = removed.chain(of_hooks()).cloned().collect();
     let undo_deletes = added.chain(of_hooks()).cloned().collect();
@@ -104,9 +106,9 @@ fn without_copies(error: PlanError, copies: &Secrets) -> PlanError {
     if hidden == text { error } else { PlanError::Invalid(hidden) }
 }
 
-/// Returns the objects in the old manifests, those in the new manifests, and those that the
-/// templates add. Hooks are not included. The added objects also exclude the definitions in
-/// `crds/`, because no release owns them.
+/// Returns the objects of a release before the command, its objects afterwards, and the added
+/// objects. Leaves out hooks. Definitions in `crds/` do not count as added, because no release owns
+/// them.
 async fn manifests(
     context: &PlanContext<'_>,
     namespace: &str,
@@ -120,7 +122,7 @@ async fn manifests(
     let old_objects: Objects =
         helm::objects(context.cluster, namespace, &old_manifest).await?.into_iter().collect();
     let mut new_objects = helm::objects(context.cluster, namespace, &new.manifest).await?;
-    // `helm` itself reads each added object once. Further reads come from the chart.
+    // `helm` itself reads each added object once. More reads mean that the chart uses `lookup`.
     let added = new_objects.iter().filter(|(object, _)| !old_objects.contains_key(object)).count();
     if reads.is_some_and(|reads| reads > added) {
         let why = "the chart reads objects of the cluster with `lookup`; only `lookup = true` in its [[chart]] allows that";

@@ -1,6 +1,6 @@
 //! Describes a change of a Helm release to approvers: differences, pods and warnings.
 
-use super::apply::{ObjectChange, POWERFUL, label, new_powers, rollout};
+use super::apply::{ObjectChange, POWERFUL, label, new_privileges, rollout};
 use super::change::{merge_patch, three_way};
 use super::prelude::*;
 use crate::cluster::ClusterError;
@@ -10,7 +10,7 @@ use futures::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many dry runs Petrel sends to the cluster at the same time.
-const AT_ONCE: usize = 10;
+const CONCURRENT_CALLS: usize = 10;
 
 const CRD_KIND: &str = "CustomResourceDefinition";
 
@@ -61,8 +61,7 @@ pub fn is_shown(asked: HelmCommand, hook: &Hook, old: &Release, new: &Release) -
     }
 }
 
-/// Returns the objects that change. `old` and `new` are the objects in the manifests.
-/// `is_server_side` is true if `helm` changes them with server-side apply.
+/// Predicts how a `helm` command changes each object, given the `old` and `new` manifests.
 pub async fn changes(
     context: &PlanContext<'_>,
     asked: HelmCommand,
@@ -70,9 +69,9 @@ pub async fn changes(
     new: &Objects,
     is_server_side: bool,
 ) -> Result<Vec<ObjectChange>> {
-    let all = pairs(old, new);
+    let all = with_old_manifests(old, new);
     let mut changes = Vec::new();
-    for some in all.chunks(AT_ONCE) {
+    for some in all.chunks(CONCURRENT_CALLS) {
         let tried = some.iter().map(|&(object, old)| {
             predict_change(context, asked, object, old, new.get(object), is_server_side)
         });
@@ -83,7 +82,7 @@ pub async fn changes(
 
 /// Returns each object with its old manifest.
 /// If only the API version of an object changes, the object appears once, with the new version.
-fn pairs<'a>(old: &'a Objects, new: &'a Objects) -> Vec<(&'a ObjectRef, Option<&'a Value>)> {
+fn with_old_manifests<'a>(old: &'a Objects, new: &'a Objects) -> Vec<(&'a ObjectRef, Option<&'a Value>)> {
     let kept = old
         .iter()
         .filter(|(object, _)| new.contains_key(object) || find_in_any_version(new, object).is_none());
@@ -143,12 +142,11 @@ pub fn only_new(old: &Objects, new: &[(ObjectRef, Value)]) -> Vec<ObjectRef> {
         .collect()
 }
 
-/// Fails if an installation or an upgrade adds an object that already exists without the label and
-/// the annotations of this release.
-/// `helm` would refuse the object too, but only after the approval.
+/// Checks that no object to be added already exists outside of this release. `helm` would refuse
+/// such an object too, but only after the approval.
 pub async fn check_owners(context: &PlanContext<'_>, added: &[ObjectRef]) -> Result<()> {
-    for some in added.chunks(AT_ONCE) {
-        let found = try_join_all(some.iter().map(|object| find(context, object))).await?;
+    for some in added.chunks(CONCURRENT_CALLS) {
+        let found = try_join_all(some.iter().map(|object| find_live(context, object))).await?;
         for (object, live) in some.iter().zip(found) {
             if live.is_some_and(|live| !belongs_to(&live, context.target)) {
                 return Err(PlanError::Invalid(format!(
@@ -162,7 +160,7 @@ pub async fn check_owners(context: &PlanContext<'_>, added: &[ObjectRef]) -> Res
     Ok(())
 }
 
-/// Returns true if an object has the label and the annotations of [`in_release`].
+/// Returns true if an object has the label and the annotations of a release.
 fn belongs_to(live: &Value, release: &ledger::Target) -> bool {
     let (labels, annotations) = (&live["metadata"]["labels"], &live["metadata"]["annotations"]);
     labels["app.kubernetes.io/managed-by"] == "Helm"
@@ -170,19 +168,20 @@ fn belongs_to(live: &Value, release: &ledger::Target) -> bool {
         && annotations["meta.helm.sh/release-namespace"].as_str() == release.namespace.as_deref()
 }
 
-/// Finds objects of hooks that exist already. `old` are the objects of the release's current hooks.
-/// Fails if such an object does not come from a hook.
-/// Helm does not check that, and would overwrite or delete objects of other people.
+/// Checks whether the objects that Helm hooks will create already exist. Fails if an existing
+/// object does not come from a hook, because Helm would overwrite or delete it without asking.
+/// `old` contains the objects of the release's current hooks.
 pub async fn check_hooks(
     context: &PlanContext<'_>,
     changes: &[ObjectChange],
     old: &BTreeSet<ObjectRef>,
     hooks: &mut [HookObject<'_>],
 ) -> Result<()> {
-    for some in hooks.chunks_mut(AT_ONCE) {
-        let found = try_join_all(some.iter().map(|one| find(context, &one.object))).await?;
+    for some in hooks.chunks_mut(CONCURRENT_CALLS) {
+        let found = try_join_all(some.iter().map(|one| find_live(context, &one.object))).await?;
         for (HookObject { object, is_foreign, .. }, live) in some.iter_mut().zip(found) {
-            // A new version of a chart can turn an object into a hook. The diff shows its deletion.
+            // Skip objects that the diff already shows as deleted. This happens when a new version
+            // of a chart turns an ordinary object into a hook.
             let is_removed = |change: &ObjectChange| change.object == *object && change.after.is_null();
             let Some(live) = live.filter(|_| !changes.iter().any(is_removed)) else { continue };
             if live["metadata"]["annotations"]["helm.sh/hook"].is_null() {
@@ -197,17 +196,17 @@ pub async fn check_hooks(
     Ok(())
 }
 
-/// Returns an object in the cluster.
-/// Returns `None` also if the cluster does not have its kind yet, because the release defines it.
-async fn find(context: &PlanContext<'_>, object: &ObjectRef) -> Result<Option<Value>> {
+/// Reads an object from the cluster. Returns `None` if the object or its kind does not exist. The
+/// kind can be missing because the release itself defines it.
+async fn find_live(context: &PlanContext<'_>, object: &ObjectRef) -> Result<Option<Value>> {
     match context.cluster.find(object).await {
         Err(ClusterError::NotFound { .. }) => Ok(None),
         found => Ok(found?),
     }
 }
 
-/// Compares an object in the cluster with the object that `helm` creates from it.
-/// If `helm` deletes the object, `after` is null.
+/// Predicts how `helm` changes one object in the cluster. For a deletion, the result's `after` is
+/// null.
 async fn predict_change(
     context: &PlanContext<'_>,
     asked: HelmCommand,
@@ -216,7 +215,7 @@ async fn predict_change(
     new: Option<&Value>,
     is_server_side: bool,
 ) -> Result<Option<ObjectChange>> {
-    let live = find(context, object).await?;
+    let live = find_live(context, object).await?;
     let after = match (&live, new) {
         (None, None) => return Ok(None),
         (None, Some(new)) => new.clone(),
@@ -236,7 +235,7 @@ async fn predict_change(
             context.cluster.try_helm_apply(object, new).await?
         }
         (Some(_), Some(new)) if is_server_side => {
-            context.cluster.try_helm_apply(object, &in_release(new, context.target)).await?
+            context.cluster.try_helm_apply(object, &with_release_metadata(new, context.target)).await?
         }
         (Some(live), Some(new)) => {
             let wanted = three_way("", old.unwrap_or(&Value::Null), new, live);
@@ -254,7 +253,7 @@ async fn predict_change(
 }
 
 /// Returns a manifest with the label and the annotations that `helm` adds to it.
-fn in_release(manifest: &Value, release: &ledger::Target) -> Value {
+fn with_release_metadata(manifest: &Value, release: &ledger::Target) -> Value {
     let marks = json!({"metadata": {
         "labels": {"app.kubernetes.io/managed-by": "Helm"},
         "annotations": {
@@ -265,8 +264,8 @@ fn in_release(manifest: &Value, release: &ledger::Target) -> Value {
     three_way("", &Value::Null, &marks, manifest)
 }
 
-/// Returns the diff of all objects and of the values, without secrets.
-/// `copies` are the secrets in the values. A chart can write them, for example, into a ConfigMap.
+/// Returns the diff of a release's objects and values. Hides secret values, also where the chart
+/// copies them into an object such as a ConfigMap.
 pub fn differences(
     namespace: &str,
     changes: &[ObjectChange],
@@ -275,7 +274,7 @@ pub fn differences(
     copies: &Secrets,
 ) -> String {
     let values = |values: &Value| json!({"values": values});
-    let mut all = section("values", &diff(&values(old_values), &values(new_values), true));
+    let mut all = diff_section("values", &diff(&values(old_values), &values(new_values), true));
     for ObjectChange { object, before, after, .. } in changes {
         let lines = match before {
             Some(_) if after.is_null() => {
@@ -283,7 +282,7 @@ pub fn differences(
             }
             before => diff_with_copies(before.as_ref(), after, copies),
         };
-        all.push_str(&section(&label(object, Some(namespace)), &lines));
+        all.push_str(&diff_section(&label(object, Some(namespace)), &lines));
     }
     all
 }
@@ -293,9 +292,9 @@ pub fn hooks(namespace: &str, hooks: &[HookObject<'_>], copies: &Secrets) -> Str
     let lines = |HookObject { hook, object, document, is_foreign }: &HookObject<'_>| {
         let name = label(object, Some(namespace));
         let diff = diff_with_copies(None, document, copies);
-        let new = section(&format!("hook {name}: {}", hook.events.join(", ")), &diff);
-        // If the hook replaces the object of another hook, show that as a removed line.
-        // An approval covers the diff, but not the notes.
+        let new = diff_section(&format!("hook {name}: {}", hook.events.join(", ")), &diff);
+        // If a hook replaces the object of another hook, show that as a removed line in the diff. A
+        // note would not be enough, because an approval covers only the diff.
         let replaced = if *is_foreign { "-# the object of another hook\n" } else { "" };
         new + replaced
     };
@@ -314,12 +313,14 @@ pub fn hidden_copies(
     let all = changed.chain(hooks.iter().map(|hooked| (&hooked.object, &hooked.document)));
     let with_copies = all.filter(|(_, document)| copies.are_copied_into(document));
     let names: Vec<String> = with_copies.map(|(object, _)| label(object, Some(namespace))).collect();
-    let warning =
-        format!("the chart copies secret values into {}, so you cannot check them", names.join(", "));
+    let warning = format!(
+        "the chart copies secret values into {}; the diff hides them, so you cannot check them",
+        names.join(", ")
+    );
     (!names.is_empty()).then_some(warning)
 }
 
-fn section(name: &str, diff: &str) -> String {
+fn diff_section(name: &str, diff: &str) -> String {
     let lines: String = diff.lines().skip(2).flat_map(|line| [line, "\n"]).collect();
     if lines.is_empty() { lines } else { format!("@@ {name} @@\n{lines}") }
 }
@@ -329,7 +330,7 @@ pub async fn impact(
     context: &PlanContext<'_>,
     changes: &[ObjectChange],
     hooks: &[HookObject<'_>],
-    blast: &mut Blast,
+    blast: &mut BlastRadius,
     verify: &mut Verify,
 ) -> Result<()> {
     let namespace = context.target.namespace.as_deref();
@@ -349,7 +350,7 @@ pub async fn impact(
         } else if POWERFUL.contains(&kind) {
             blast.notes.push(format!("{does} {name}"));
         }
-        blast.notes.extend(new_powers(change));
+        blast.notes.extend(new_privileges(change));
         super::loss::warn(object, before.as_ref().unwrap_or(&Value::Null), after, blast);
         if !WORKLOADS.contains(&kind) {
             continue;
@@ -369,14 +370,14 @@ pub async fn impact(
     }
     let counts = counts.iter().filter(|(count, _)| *count > 0);
     let counts: Vec<String> = counts.map(|(count, what)| format!("{count} {what}")).collect();
-    blast.facts.push((Blast::OBJECTS.into(), counts.join(", ")));
+    blast.facts.push((BlastRadius::OBJECTS.into(), counts.join(", ")));
     for HookObject { object, document, is_foreign, .. } in hooks {
         if POWERFUL.contains(&object.kind.as_str()) {
             blast.notes.push(format!("a hook creates {}", label(object, namespace)));
         }
         let created =
             ObjectChange { object: object.clone(), before: None, after: document.clone(), body: Value::Null };
-        blast.notes.extend(new_powers(&created));
+        blast.notes.extend(new_privileges(&created));
         if *is_foreign {
             let name = label(object, namespace);
             blast.notes.push(format!("a hook replaces {name}, which another hook has created"));
@@ -428,14 +429,15 @@ mod tests {
         let [v1, v2, other] = ["autoscaling/v1", "autoscaling/v2", "example.org/v1"].map(object);
         let manifest = json!({});
         let [old, newer, moved] = [&v1, &v2, &other].map(|one| Objects::from([(one.clone(), json!({}))]));
-        assert_eq!(pairs(&old, &newer), [(&v2, Some(&manifest))]);
-        assert_eq!(pairs(&old, &moved), [(&v1, Some(&manifest)), (&other, None)]);
+        assert_eq!(with_old_manifests(&old, &newer), [(&v2, Some(&manifest))]);
+        assert_eq!(with_old_manifests(&old, &moved), [(&v1, Some(&manifest)), (&other, None)]);
     }
 
     #[test]
     fn an_object_belongs_to_a_release_only_with_all_its_marks() {
         let release = |namespace, name| ledger::Target::new("prod", Some(namespace), "Release", name);
-        let mut object = in_release(&json!({"metadata": {"name": "level"}}), &release("shop", "web"));
+        let mut object =
+            with_release_metadata(&json!({"metadata": {"name": "level"}}), &release("shop", "web"));
         assert!(belongs_to(&object, &release("shop", "web")));
         assert!(!belongs_to(&object, &release("shop", "db")) && !belongs_to(&object, &release("pay", "web")));
         object["metadata"]["labels"] = Value::Null;

@@ -3,7 +3,9 @@
 use super::change::merge_patch;
 use super::hpa_facts::{bounds, facts, same_bounds};
 use super::{loss, prelude::*};
-use crate::autoscaler::{self, FLOORS, Floors, PREVIOUS, RESOURCE, Study, Wish, study};
+use crate::autoscaler::{
+    self, ExplainedProposal, FLOORS, Floors, PREVIOUS, ProposalOptions, RESOURCE, study,
+};
 use crate::cluster::{ClusterError, NODE_METRICS};
 use crate::objects::{diff, diff_new, diff_removed, text};
 use forecast::capacity::hpa::{Proposal, ReasonToKeep};
@@ -138,10 +140,11 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
 }
 
 /// Returns the immediate effect of the autoscaler on a workload with `replicas` pods.
-fn impact(replicas: u32, wanted: &Autoscaler, is_new: bool) -> Blast {
+fn impact(replicas: u32, wanted: &Autoscaler, is_new: bool) -> BlastRadius {
     let then = replicas.min(wanted.max).max(wanted.min);
     let change = if then < replicas { PodChange::Removed } else { PodChange::Added };
-    let mut blast = Blast { pods: then.abs_diff(replicas), of: replicas, change, ..Blast::default() };
+    let mut blast =
+        BlastRadius { pods: then.abs_diff(replicas), of: replicas, change, ..BlastRadius::default() };
     if is_new && wanted.min < replicas {
         blast.notes.push(format!(
             "at low load, the HPA removes up to {} of the {replicas} pods that run now; --min keeps more",
@@ -151,9 +154,9 @@ fn impact(replicas: u32, wanted: &Autoscaler, is_new: bool) -> Blast {
     blast
 }
 
-pub(super) fn wish(context: &PlanContext<'_>) -> Wish {
+pub(super) fn wish(context: &PlanContext<'_>) -> ProposalOptions {
     let hours = context.parameters["hours"].as_u64().unwrap_or(24);
-    Wish {
+    ProposalOptions {
         load: context.parameters["load"].as_str().map(str::to_string),
         horizon: Duration::from_secs(hours * 3600),
         least: context.parameters["min"].as_u64().and_then(|least| u32::try_from(least).ok()),
@@ -163,11 +166,15 @@ pub(super) fn wish(context: &PlanContext<'_>) -> Wish {
 
 /// Returns the forecast metric if the request wants to scale by it.
 /// Fails if the forecast was not accurate enough in the past.
-fn by_forecast(context: &PlanContext<'_>, subject: &LiveTarget, found: &Study) -> Result<Option<Value>> {
+fn by_forecast(
+    context: &PlanContext<'_>,
+    subject: &LiveTarget,
+    found: &ExplainedProposal,
+) -> Result<Option<Value>> {
     let Some(name) = context.parameters["external"].as_str() else { return Ok(None) };
     match &found.proposal.keep {
         None | Some(ReasonToKeep::NoGain { .. }) => {}
-        Some(why) => return Err(PlanError::Invalid(format!("it cannot scale by a forecast: {why}"))),
+        Some(why) => return Err(PlanError::Invalid(format!("the HPA cannot scale by a forecast: {why}"))),
     }
     let (pod, relation) = (&found.pod, &found.relation);
     let share = f64::from(found.proposal.proposed.target) / 100.0;
@@ -178,10 +185,9 @@ fn by_forecast(context: &PlanContext<'_>, subject: &LiveTarget, found: &Study) -
 
 type Effect = (ObjectRef, Step, Step, String, String);
 
-/// Returns the schedule for the minimum of an autoscaler.
-/// At its end, the minimum returns to the value before Petrel's change.
-/// Without an earlier autoscaler, it returns to the lowest value of the schedule.
-fn floors(found: &Study, context: &PlanContext<'_>) -> Option<Floors> {
+/// Returns the proposed schedule for an autoscaler's minimum. The schedule ends with the minimum
+/// from before Petrel's change, or with its own lowest value if Petrel created the autoscaler.
+fn floors(found: &ExplainedProposal, context: &PlanContext<'_>) -> Option<Floors> {
     let proposal = &found.proposal;
     let lowest = proposal.schedule.iter().map(|floor| floor.replicas).min()?;
     let is_new = found.hpa.as_ref().is_none_or(|hpa| autoscaler::previous(hpa) == Some(Value::Null));
@@ -279,7 +285,8 @@ pub(super) async fn conditions(
     let mut conditions =
         vec![field("/spec/minReplicas", wanted.min.max(1)), field("/spec/maxReplicas", wanted.max.max(1))];
     if subject.replicas() > 0 {
-        // Without metrics of nodes and pods, no HPA can scale.
+        // Expect the HPA to scale only if the cluster has the metrics API, without which no HPA
+        // works.
         let (called, version) = ("the usage of nodes", "metrics.k8s.io/v1beta1");
         let metrics = subject.cluster.list_readable(called, version, "NodeMetrics", None, 1).await?;
         if !metrics.items.is_empty() {
@@ -305,7 +312,7 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
     let replicas = subject.replicas();
     let mut plan = Plan {
         prior: hpa["spec"].clone(),
-        blast: Blast { of: replicas, ..Blast::default() },
+        blast: BlastRadius { of: replicas, ..BlastRadius::default() },
         risk: Risk::Low,
         verify: Verify { conditions: Vec::new(), within_s: subject.rollout_within_s(replicas) },
         ..subject.blank_plan(&context, String::new())

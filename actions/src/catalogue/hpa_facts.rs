@@ -1,6 +1,6 @@
 //! Explains a proposal of `hpa` on the card.
 
-use crate::autoscaler::{Floors, Study};
+use crate::autoscaler::{ExplainedProposal, Floors};
 use forecast::capacity::{hpa::Comparison, replay::Autoscaler};
 use jiff::Timestamp;
 
@@ -21,14 +21,15 @@ pub(super) fn bounds(autoscaler: &Autoscaler) -> String {
 
 /// Returns the reasons for an autoscaler proposal, for the card.
 pub(super) fn facts(
-    study: &Study,
+    study: &ExplainedProposal,
     replicas: u32,
     stands: Option<&Autoscaler>,
     wanted: &Autoscaler,
     floors: Option<&Floors>,
 ) -> Vec<(String, String)> {
     let proposal = &study.proposal;
-    // The proposal takes the replicas from Prometheus, which can be a minute late.
+    // Show the workload's actual number of replicas. The number in the proposal comes from
+    // Prometheus, and can be a minute old.
     let fixed = Autoscaler { min: replicas, max: replicas, ..proposal.current.clone() };
     let now = stands.unwrap_or(&fixed);
     let percent =

@@ -20,7 +20,8 @@ pub fn load_runbooks(runbooks: Vec<&'static dyn Action>) {
     LOADED.rcu(|old| LoadedRunbooks { generation: old.generation + 1, runbooks: runbooks.clone() });
 }
 
-/// Returns a number that grows with each call of [`load_runbooks`]. Caches compare it.
+/// Returns a number that grows with each call of [`load_runbooks`]. Caches use it to detect that
+/// the runbooks were reloaded.
 pub fn generation() -> u64 {
     LOADED.load().generation
 }

@@ -2,7 +2,7 @@
 
 use super::workload::pods;
 use crate::json::items;
-use ledger::{Blast, ObjectRef};
+use ledger::{BlastRadius, ObjectRef};
 use serde_json::Value;
 
 /// [`check_temporary`] recognises warnings about deleted volume claims by this ending.
@@ -10,11 +10,14 @@ const WITH_DATA: &str = "with all their data";
 const EVICTS: &str =
     "evicts all pods that do not tolerate its NoExecute taint, and ignores disruption budgets";
 
-/// Adds warnings about what a change of an object destroys, and what its undo would destroy.
-/// `before` or `after` is null if the object does not exist then.
-/// Returns true if the change itself destroys something. A person must then approve it.
-pub fn warn(object: &ObjectRef, before: &Value, after: &Value, blast: &mut Blast) -> bool {
+/// Adds warnings about what a change or its undo would destroy. Returns true if the change itself
+/// destroys something, and so needs a person's approval. Pass null for an object that does not
+/// exist before or after the change.
+pub fn warn(object: &ObjectRef, before: &Value, after: &Value, blast: &mut BlastRadius) -> bool {
     let ObjectRef { kind, name, .. } = object;
+    if !after.is_null() && before["metadata"]["deletionTimestamp"].is_string() {
+        blast.notes.push(format!("{kind} {name} is being deleted, so this change will be lost"));
+    }
     let lost = destroys(kind, before, after);
     if let Some(what) = &lost {
         demand_approval(format!("{kind} {name} {what}"), blast);
@@ -31,13 +34,13 @@ pub fn by_autoscaler(workload: &Value) -> Option<String> {
 }
 
 /// Adds a warning that a person must read before the change runs.
-pub fn demand_approval(warning: String, blast: &mut Blast) {
+pub fn demand_approval(warning: String, blast: &mut BlastRadius) {
     blast.notes.push(warning.clone());
     blast.with_person = Some(warning);
 }
 
 /// Fails if a change or its undo deletes volume claims, because the data would not come back.
-pub fn check_temporary(blast: &Blast) -> Result<(), String> {
+pub fn check_temporary(blast: &BlastRadius) -> Result<(), String> {
     match blast.notes.iter().find(|note| note.ends_with(WITH_DATA)) {
         Some(warning) => Err(format!("this change cannot be temporary: {warning}")),
         None => Ok(()),
@@ -48,8 +51,8 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<String> {
     match kind {
         _ if before.is_null() => None,
         "StatefulSet" => claims(before, after),
-        // Taints that are an object instead of a list are a runbook's formula, which is evaluated
-        // when the step runs. A formula in `before` means an undo, which restores the old taints.
+        // A JSON object in `taints` is a runbook's formula, whose value is unknown until the step
+        // runs. Only an undo starts from a formula, and restoring the old taints needs no warning.
         "Node" if before["spec"]["taints"].is_object() => None,
         "Node" if after["spec"]["taints"].is_object() => {
             after["spec"]["taints"].to_string().contains("NoExecute").then(|| EVICTS.to_string())
@@ -80,7 +83,8 @@ fn claims(before: &Value, after: &Value) -> Option<String> {
     if !deletes_claims(after, "whenScaled") {
         return None;
     }
-    // A runbook can set a number that is only known when its step runs.
+    // If `replicas` is an object, it is a runbook's formula, whose value is unknown until the step
+    // runs. Assume that it may remove pods.
     if after["spec"]["replicas"].is_object() && after["spec"]["replicas"] != before["spec"]["replicas"] {
         return Some(format!("deletes the volume claims of any pods that it removes, {WITH_DATA}"));
     }
@@ -104,8 +108,8 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn blast(kind: &str, before: &Value, after: &Value) -> Blast {
-        let mut blast = Blast::default();
+    fn blast(kind: &str, before: &Value, after: &Value) -> BlastRadius {
+        let mut blast = BlastRadius::default();
         let is_lost = warn(&ObjectRef::new("v1", kind, None, "x"), before, after, &mut blast);
         assert_eq!(is_lost, blast.with_person.is_some());
         blast
@@ -130,10 +134,17 @@ mod tests {
             assert!(check_temporary(&blast).unwrap_err().contains(warning), "{blast:?}");
             assert_eq!(blast.with_person.is_some(), needs_person, "{blast:?}");
         }
-        assert_eq!(blast("StatefulSet", &set(3, 0, deleted), &set(1, 0, deleted)), Blast::default());
-        assert_eq!(blast("StatefulSet", &set(3, 0, scaled), &set(3, 0, scaled)), Blast::default());
-        assert_eq!(blast("StatefulSet", &set(3, 0, scaled), &Value::Null), Blast::default());
+        assert_eq!(blast("StatefulSet", &set(3, 0, deleted), &set(1, 0, deleted)), BlastRadius::default());
+        assert_eq!(blast("StatefulSet", &set(3, 0, scaled), &set(3, 0, scaled)), BlastRadius::default());
+        assert_eq!(blast("StatefulSet", &set(3, 0, scaled), &Value::Null), BlastRadius::default());
         assert!(by_autoscaler(&set(3, 0, scaled)).is_some() && by_autoscaler(&set(3, 0, deleted)).is_none());
+    }
+
+    #[test]
+    fn a_change_of_an_object_that_is_being_deleted_has_a_warning() {
+        let going = json!({"metadata": {"deletionTimestamp": "2026-12-26T12:00:00Z"}});
+        let notes = blast("ConfigMap", &going, &going).notes;
+        assert_eq!(notes, ["ConfigMap x is being deleted, so this change will be lost"]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ const MAX_OBJECTS: usize = 100;
 /// The error quotes nothing from the file, because the file can contain secrets.
 pub fn read(file: &str) -> Result<Vec<Value>, String> {
     if file.len() > MAX_FILE_BYTES {
-        return Err("the file has more than 1 MB".into());
+        return Err("the file is larger than 1 MB; split it into several requests".into());
     }
     compute(file.len(), || parse(file))
 }
@@ -119,7 +119,7 @@ mod tests {
             ("", "the file has 0 objects"),
             (&twice, "the file has two objects Pod a"),
             (&many, "the file has 101 objects; it can have 1 to 100"),
-            (&"#".repeat(MAX_FILE_BYTES + 1), "the file has more than 1 MB"),
+            (&"#".repeat(MAX_FILE_BYTES + 1), "the file is larger than 1 MB; split it into several requests"),
         ] {
             let error = read(file).unwrap_err();
             assert!(error.starts_with(why) && !error.contains("hunter2"), "{error}");

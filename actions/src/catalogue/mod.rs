@@ -47,11 +47,10 @@ mod temporary;
 mod watch;
 mod workload;
 
-use crate::cluster::DOES_NOT_EXIST;
 use crate::compute::compute;
 use crate::objects::{MAY_RUN, mask_object};
 use crate::secret::hide;
-use ledger::{Blast, Keys, Plan, Risk, Shown, changed_lines};
+use ledger::{BlastRadius, Keys, Plan, Risk, Shown, changed_lines};
 use serde_json::Value;
 
 pub use action::{Action, PlanContext, PlanError, Result};
@@ -106,8 +105,9 @@ pub fn catalogue() -> Vec<&'static dyn Action> {
 pub fn shown(plan: &Plan, keys: &Keys) -> Shown {
     let mut shown = compute(plan.diff.len(), || plan.shown(keys, mask_object));
     shown.plan.parameters = without_files(&plan.action, &plan.parameters);
-    // Notes and facts can quote text from the cluster, such as the annotation `change-cause`.
-    let Blast { notes, facts, .. } = &mut shown.plan.blast;
+    // Hide secrets in notes and facts too, because they can quote text from the cluster, such as
+    // the annotation `change-cause`.
+    let BlastRadius { notes, facts, .. } = &mut shown.plan.blast;
     notes.iter_mut().chain(facts.iter_mut().map(|(_, value)| value)).for_each(|text| *text = hide(text));
     if changed_lines(&plan.diff).iter().any(|line| line.starts_with('+') && line.contains(MAY_RUN)) {
         shown.plan.risk = Risk::High;
@@ -123,11 +123,6 @@ pub fn without_files(name: &str, parameters: &Value) -> Value {
 
 pub fn action(name: &str) -> Option<&'static dyn Action> {
     catalogue().into_iter().find(|action| action.name() == name)
-}
-
-/// Returns true if the text of a [`PlanError`] says that an object or a Helm release is missing.
-pub fn means_not_found(why: &str) -> bool {
-    why.contains(DOES_NOT_EXIST) || why.starts_with(helm::NO_RELEASE)
 }
 
 #[cfg(test)]

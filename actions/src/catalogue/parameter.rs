@@ -81,7 +81,8 @@ impl Parameter {
         Parameter { place: ParameterPosition::BeforeTarget, ..Parameter::option(name, kind, help).required() }
     }
 
-    /// Creates a file parameter. The grammar does not require it, so that planning can explain it.
+    /// Creates a file parameter. It is optional for the command parser, so that planning can report
+    /// a missing file with a better message.
     pub const fn file(name: &'static str, help: &'static str) -> Parameter {
         Parameter { place: ParameterPosition::File, ..Parameter::option(name, Kind::Text, help) }
     }
@@ -101,8 +102,8 @@ impl Parameter {
         self
     }
 
-    /// Sets the default value of a parameter.
-    /// Rules and API calls may omit the parameter, commands only if it is an option.
+    /// Sets the default value of a parameter. Rules and API calls may then omit the parameter.
+    /// Commands may omit it only if it is an option.
     pub const fn or(mut self, default: &'static str) -> Parameter {
         self.is_required = false;
         self.default = Some(default);

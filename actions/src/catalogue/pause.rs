@@ -83,9 +83,13 @@ async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
         (blast.pods, blast.budgets, blast.notes) = (0, Vec::new(), Vec::new());
     } else {
         blast.pods = waiting.min(blast.of);
-        blast
-            .notes
-            .insert(0, format!("a changed template is waiting: {} will be replaced", pods(blast.pods)));
+        blast.notes.insert(
+            0,
+            format!(
+                "the pod template has changes that are not rolled out yet: {} will be replaced",
+                pods(blast.pods)
+            ),
+        );
         blast.notes.extend(subject.harm_of_rollout());
     }
     let draft = Draft {

@@ -12,5 +12,5 @@ pub(super) use crate::cluster::{
 };
 pub(super) use crate::objects::{Named, WORKLOADS};
 pub(super) use futures::future::BoxFuture;
-pub(super) use ledger::{Blast, Condition, ObjectRef, PatchKind, Plan, Risk, Step, Verify};
+pub(super) use ledger::{BlastRadius, Condition, ObjectRef, PatchKind, Plan, Risk, Step, Verify};
 pub(super) use serde_json::{Value, json};

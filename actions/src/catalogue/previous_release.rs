@@ -7,7 +7,8 @@ use super::change::merge_key;
 use super::prelude::*;
 use crate::json::items;
 use crate::objects::{PodRevision, STEP_ANNOTATION, canonical};
-use ledger::{LedgerError, Phase, RequestFilter, RequestState, RequestView, StepState, UndoWhen};
+use jiff::Timestamp;
+use ledger::{LedgerError, Phase, RequestFilter, RequestId, RequestState, RequestView, StepState, UndoWhen};
 
 /// How many of a workload's newest requests Petrel compares with its revisions.
 const MAX_REQUESTS: u32 = 100;
@@ -15,11 +16,18 @@ const MAX_REQUESTS: u32 = 100;
 /// What Petrel's own requests say about the revision numbers of a Deployment.
 #[derive(Default)]
 pub(super) struct OwnChanges {
-    /// The first revision number of each attempt, newest first.
-    /// An attempt is a finished drill, temporary change or failed change.
+    /// The revision number at which each attempt began, newest first. An attempt is a finished
+    /// drill, temporary change or failed change, and does not count as a release.
     pub attempts: Vec<u64>,
-    /// The revision numbers that Petrel rolled back, after a failure or on request.
-    pub rolled_back: Vec<u64>,
+    /// The revisions that Petrel rolled back, after a failure or on request, newest first.
+    pub rolled_back: Vec<RolledBackRevision>,
+}
+
+pub(super) struct RolledBackRevision {
+    pub number: u64,
+    pub by: RequestId,
+    /// When that request ended.
+    pub at: Timestamp,
 }
 
 /// One period in which a workload ran a revision.
@@ -57,13 +65,14 @@ pub(super) async fn own_changes(
         let view = ledger.view(request.id).await?;
         let uid = &subject.object["metadata"]["uid"];
         let Some(number) = view.and_then(|view| first_revision(&view, uid)) else { continue };
+        let rolled_back = |number| RolledBackRevision { number, by: request.id, at: request.updated_at };
         if is_attempt {
             own.attempts.push(number);
         } else {
-            own.rolled_back.push(number - 1);
+            own.rolled_back.push(rolled_back(number - 1));
         }
         if has_failed {
-            own.rolled_back.push(number);
+            own.rolled_back.push(rolled_back(number));
         }
     }
     own.attempts.sort_by(|one, other| other.cmp(one));
@@ -79,7 +88,8 @@ fn first_revision(view: &RequestView, uid: &Value) -> Option<u64> {
     let done = view.steps.iter().filter(|step| step.state == StepState::Done && step.intent["uid"] == *uid);
     let change = done.clone().find(|step| step.phase == Phase::Act && changes_template(step.index))?;
     let before = change.intent["revision"].as_u64()?;
-    // A paused Deployment still has the same revision when the undo begins.
+    // Ignore a change that created no revision, as in a paused Deployment. In that case, the change
+    // and its undo have recorded the same revision number.
     let mut undo = done.filter(|step| step.phase == Phase::Undo);
     undo.all(|step| step.intent["revision"] != before).then_some(before + 1)
 }
@@ -91,8 +101,8 @@ pub(super) fn previous_release<'a>(
     attempts: &[u64],
 ) -> Option<Release<'a>> {
     let history = history(workload, revisions, attempts);
-    // Prefer the newest revision to the workload's template. An older API server may have written
-    // other defaults into the revisions, so that none equals the template.
+    // Take the current template from the newest revision if possible. The workload's own template
+    // may equal no revision, because an older API server wrote different defaults.
     let is_observed =
         workload["status"]["observedGeneration"].as_i64() >= workload["metadata"]["generation"].as_i64();
     let current = match history.last().filter(|_| is_observed) {
@@ -142,8 +152,8 @@ fn history<'a>(workload: &Value, revisions: &'a [PodRevision], attempts: &[u64])
     history
 }
 
-/// Returns the history of a StatefulSet or DaemonSet. After Petrel's undo, all revisions that are
-/// younger than the current one count as attempts.
+/// Returns the releases of a StatefulSet or DaemonSet. If Petrel's last change was an undo, leaves
+/// out the revisions that were created after the restored one.
 fn history_without_numbers<'a>(workload: &Value, revisions: &'a [PodRevision]) -> Vec<Release<'a>> {
     let restored = revisions.last().filter(|_| was_undone(workload));
     let releases = revisions.iter().filter(|one| restored.is_none_or(|restored| one.age() <= restored.age()));
@@ -156,8 +166,8 @@ fn was_undone(workload: &Value) -> bool {
     step.is_some_and(|step| step.contains("/undo/"))
 }
 
-/// Returns true if `previous` may be the revision of an undone attempt, not a release.
-/// Always false for Deployments.
+/// Returns true if the revision `previous` may come from a change that Petrel undid, instead of
+/// from a real release. Always false for Deployments.
 pub(super) fn is_uncertain(workload: &Value, revisions: &[PodRevision], previous: &PodRevision) -> bool {
     let Some(current) = revisions.last() else { return false };
     workload["kind"] != "Deployment"
@@ -166,8 +176,8 @@ pub(super) fn is_uncertain(workload: &Value, revisions: &[PodRevision], previous
         && revisions.iter().any(|one| previous.age() < one.age() && one.age() < current.age())
 }
 
-/// Returns `now` without the change from `before` to `tried`.
-/// Values that somebody has changed again remain.
+/// Reverts the change from `before` to `tried` in the value `now`. Keeps fields that somebody has
+/// changed again since.
 fn revert(now: &Value, tried: &Value, before: &Value) -> Value {
     if now == tried {
         return before.clone();
@@ -205,7 +215,6 @@ pub(super) fn without_restart(template: &Value) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jiff::Timestamp;
 
     /// Makes a template from an image and the optional marks `+cpu` and `+restart`.
     fn template(text: &str) -> Value {
@@ -220,8 +229,9 @@ mod tests {
         template
     }
 
-    /// Returns the previous release of a workload that has run these templates. `?` marks the
-    /// start of an attempt. Returns `None` if the release is uncertain.
+    /// Returns the previous release of a workload, or `None` if it is uncertain. `ran` lists the
+    /// workload's templates in order. A `?` marks the start of a change that is no release, such as
+    /// a drill.
     fn previous(kind: &str, ran: &str) -> Option<Value> {
         let (mut revisions, mut attempts) = (Vec::<PodRevision>::new(), Vec::new());
         for (number, text) in (1..).zip(ran.split(' ')) {

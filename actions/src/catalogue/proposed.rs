@@ -30,8 +30,8 @@ pub async fn drawing(cluster: &Cluster, request: &Request) -> Result<Option<Plot
     }))
 }
 
-/// Returns the load that the proposed minimums can handle. One pod handles the load `each`.
-/// The picture ends before the last step, which restores the old minimum.
+/// Returns the load that the proposed minimum of replicas can handle over time. `each` is the load
+/// that one pod can handle. Leaves out the schedule's last step, which restores the old minimum.
 fn held(request: &Request, series: &forecast::Series, each: f64) -> Vec<(usize, f64)> {
     let (Some(first), Some(step)) = (series.time_at(series.values().len()), series.step()) else {
         return Vec::new();

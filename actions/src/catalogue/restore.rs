@@ -71,7 +71,9 @@ impl Action for Restore {
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let subject = LiveTarget::read(&context).await?;
-    let ledger = context.ledger.ok_or_else(|| PlanError::Invalid("versions need a database".into()))?;
+    let ledger = context.ledger.ok_or_else(|| {
+        PlanError::Invalid("Petrel cannot read earlier versions without its database".into())
+    })?;
     let number = match context.parameters["version"].as_u64() {
         Some(number) => number as u32,
         None => approved(&context, ledger, &subject).await?,
@@ -131,13 +133,14 @@ async fn approved(context: &PlanContext<'_>, ledger: &Ledger, subject: &LiveTarg
 fn late(context: &PlanContext<'_>, error: &LedgerError) -> PlanError {
     let (cluster, message) =
         (context.cluster.name().to_string(), format!("cannot read the stored versions: {error}"));
-    ClusterError::Other { cluster, message }.into()
+    ClusterError::Other { cluster, message, status: None }.into()
 }
 
-/// Returns the live object with the configuration `wanted`.
-/// Stored versions contain hashes instead of secrets. `now` is the live object in the same form.
-/// If only the hash of a field differs, the field keeps its secret, and `kept` gets its name.
-/// Fails if the live object no longer has a secret that `wanted` needs.
+/// Returns the live object with the stored configuration `wanted` restored.
+///
+/// Stored versions have only hashes of secrets, so secret fields keep their live values. `kept`
+/// collects the fields whose secret has changed since. Fails if a needed secret no longer exists.
+/// `now` is the live object with hashed secrets.
 fn restored(
     live: &Value,
     now: &Value,

@@ -1,6 +1,8 @@
 //! `rollback` returns a workload to the pod template of an earlier revision.
 
-use super::previous_release::{Release, is_uncertain, own_changes, previous_release, without_restart};
+use super::previous_release::{
+    OwnChanges, Release, is_uncertain, own_changes, previous_release, without_restart,
+};
 use super::{change::strategic_patch, prelude::*};
 use crate::cluster::ClusterError;
 use crate::json::items;
@@ -53,82 +55,100 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let subject = LiveTarget::read(&context).await?;
     subject.not_paused("roll back")?;
     let revisions = revisions(&subject.cluster, &subject.object).await?;
-    let current = canonical(subject.template());
     let to = context.parameters["to"].as_u64();
     let own = own_changes(context, &subject).await.map_err(|error| PlanError::Busy(error.to_string()))?;
     let chosen = match to {
-        Some(to) => numbered(&revisions, to).map(Release::of),
-        None => {
-            previous_release(&subject.object, &revisions, &own.attempts).ok_or_else(|| no_release(&revisions))
-        }
+        Some(to) => find_revision(&revisions, to).map(Release::of),
+        None => previous_release(&subject.object, &revisions, &own.attempts)
+            .ok_or_else(|| no_release_text(&revisions)),
     };
-    let Release { revision: wanted, template } =
-        chosen.map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.words())))?;
-    if template == current {
-        return Err(PlanError::Nothing(format!(
-            "{} runs revision {} already",
-            subject.words(),
-            wanted.number
-        )));
-    }
-    let change = json!({"spec": {"template": strategic_patch(&current, &template)}});
-    let mut draft = Draft::rollout(&subject, PatchKind::Strategic, change).await?;
-    if !is_in(&template, &canonical(&draft.after["spec"]["template"])) {
-        return Err(PlanError::Invalid(format!(
-            "a dry run shows that revision {} cannot be restored exactly; use set-image or set-resources",
-            wanted.number
-        )));
-    }
-    let blast = &mut draft.blast;
-    if template == wanted.template {
-        // In a stuck rollout, some pods still run the wanted revision. The Deployment keeps them.
-        blast.pods = blast.pods.saturating_sub(wanted.pods);
-    } else {
-        blast.notes.push(format!(
-            "revision {} was released during a temporary change or a drill; the rollback leaves that change out",
-            wanted.number
-        ));
-    }
+    let release = chosen.map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.words())))?;
+    let wanted = release.revision;
+    let mut draft = draft_rollback(&subject, &release).await?;
     if to.is_none() && is_uncertain(&subject.object, &revisions, wanted) {
         let doubt = format!(
             "an undone change may have used revision {}, so it may not be the previous release; choose a revision with --to",
             wanted.number
         );
-        super::loss::demand_approval(doubt, blast);
+        super::loss::demand_approval(doubt, &mut draft.blast);
     }
-    if own.rolled_back.contains(&wanted.number) || was_rolled_back(&revisions, wanted) {
-        blast.notes.push(format!(
-            "revision {} was itself rolled back before; choose another one with --to, unless its fault is fixed",
-            wanted.number
-        ));
-        // Require approval, so that a person reads this warning before the rollback.
-        // A request with `--to` needs none, because it names the revision.
-        if to.is_none() {
-            blast.with_person = Some(format!(
-                "revision {0} was itself rolled back before; if its fault is fixed, add --to {0}",
-                wanted.number
-            ));
-        }
-    } else if had_incident(&revisions, wanted, &incident_starts(context).await) {
-        // Name no details, because some readers of the request may not read the incident.
-        blast.notes.push(format!(
-            "an incident began while the release of revision {} was running; if that release caused it, choose another revision with --to",
-            wanted.number
-        ));
-    }
-    if !wanted.cause.is_empty() {
-        blast.facts.push((format!("Revision {}", wanted.number), wanted.cause.clone()));
-    }
-    draft.risk = Risk::High;
-    draft.conditions = subject.rollout_conditions(images_are(&subject, &draft.after));
-    let pods = super::workload::replaced_pods(draft.blast.pods);
-    draft.summary = format!("roll back {} to revision {} ({pods})", subject.words(), wanted.number);
+    warn_of_faults(context, &revisions, wanted, &own, &mut draft.blast).await;
     temporary(context, draft.plan(context, &subject)?).await
 }
 
-/// Returns the conditions for a rollback without a rollout: the containers have these images.
-/// Petrel does not compare the complete template, because it could contain secrets.
-fn images_are(subject: &LiveTarget, after: &Value) -> Vec<Condition> {
+/// Drafts the rollback to `release` with a dry run. Fails if the workload already runs this
+/// release, or if a patch cannot restore its template.
+async fn draft_rollback(subject: &LiveTarget, release: &Release<'_>) -> Result<Draft> {
+    let (wanted, template) = (release.revision, &release.template);
+    let (number, current) = (wanted.number, canonical(subject.template()));
+    if *template == current {
+        return Err(PlanError::Nothing(format!("{} runs revision {number} already", subject.words())));
+    }
+    let change = json!({"spec": {"template": strategic_patch(&current, template)}});
+    let mut draft = Draft::rollout(subject, PatchKind::Strategic, change).await?;
+    if !is_subset(template, &canonical(&draft.after["spec"]["template"])) {
+        return Err(PlanError::Invalid(format!(
+            "a dry run shows that revision {number} cannot be restored exactly; use set-image or set-resources"
+        )));
+    }
+    let blast = &mut draft.blast;
+    if *template == wanted.template {
+        // Do not count pods that still run the wanted revision, as in a stuck rollout. The rollback
+        // does not replace them.
+        blast.pods = blast.pods.saturating_sub(wanted.pods);
+    } else {
+        blast.notes.push(format!(
+            "revision {number} was released during a temporary change or a drill; the rollback leaves that change out"
+        ));
+    }
+    if !wanted.cause.is_empty() {
+        blast.facts.push((format!("Revision {number}"), wanted.cause.clone()));
+    }
+    draft.risk = Risk::High;
+    draft.conditions = subject.rollout_conditions(image_conditions(subject, &draft.after));
+    let pods = super::workload::replaced_pods(draft.blast.pods);
+    draft.summary = format!("roll back {} to revision {number} ({pods})", subject.words());
+    Ok(draft)
+}
+
+/// Warns if `wanted` was rolled back before, or if an incident began while it was running.
+async fn warn_of_faults(
+    context: PlanContext<'_>,
+    revisions: &[PodRevision],
+    wanted: &PodRevision,
+    own: &OwnChanges,
+    blast: &mut BlastRadius,
+) {
+    let number = wanted.number;
+    let known = own.rolled_back.iter().find(|known| known.number == number);
+    if known.is_some() || was_rolled_back(revisions, wanted) {
+        let by = known.map(|known| {
+            format!(" by request {} at {}", known.by.short(), known.at.strftime("%Y-%m-%d %H:%M:%S UTC"))
+        });
+        let warning = format!(
+            "this brings back a release that was rolled back{}; unless the fault of revision {number} is fixed, choose another revision with --to",
+            by.unwrap_or_default()
+        );
+        blast.notes.insert(0, warning);
+        // Require approval, so that a person reads this warning before the rollback.
+        // A request with `--to` needs none, because it names the revision.
+        if context.parameters["to"].is_null() {
+            blast.with_person = Some(format!(
+                "revision {number} was itself rolled back before; if its fault is fixed, add --to {number}"
+            ));
+        }
+    } else if had_incident(revisions, wanted, &incident_starts(context).await) {
+        // The note gives no details of the incident, because some readers of the request may not be
+        // allowed to read the incident.
+        blast.notes.push(format!(
+            "an incident began while the release of revision {number} was running; if that release caused it, choose another revision with --to"
+        ));
+    }
+}
+
+/// Returns conditions that check each container's image, to verify a rollback that starts no
+/// rollout. The conditions omit the rest of the template, because it could contain secrets.
+fn image_conditions(subject: &LiveTarget, after: &Value) -> Vec<Condition> {
     let containers = items(&after["spec"]["template"]["spec"]["containers"]).enumerate();
     containers
         .map(|(index, container)| Condition::Field {
@@ -141,36 +161,36 @@ fn images_are(subject: &LiveTarget, after: &Value) -> Vec<Condition> {
 
 /// Returns true if the new template contains all values of the wanted template.
 /// The server may add defaults that an old revision does not have.
-fn is_in(wanted: &Value, after: &Value) -> bool {
+fn is_subset(wanted: &Value, after: &Value) -> bool {
     match (wanted, after) {
         (Value::Object(wanted), Value::Object(after)) => {
-            wanted.iter().all(|(key, wanted)| is_in(wanted, after.get(key).unwrap_or(&Value::Null)))
+            wanted.iter().all(|(key, wanted)| is_subset(wanted, after.get(key).unwrap_or(&Value::Null)))
         }
         (Value::Array(wanted), Value::Array(after)) => {
             wanted.len() == after.len()
-                && wanted.iter().zip(after).all(|(wanted, after)| is_in(wanted, after))
+                && wanted.iter().zip(after).all(|(wanted, after)| is_subset(wanted, after))
         }
         (wanted, after) => wanted == after,
     }
 }
 
 /// Returns the revision that has this number, or had it before the workload returned to it.
-fn numbered(revisions: &[PodRevision], to: u64) -> Result<&PodRevision, String> {
+fn find_revision(revisions: &[PodRevision], to: u64) -> Result<&PodRevision, String> {
     let found = revisions.iter().find(|revision| revision.numbers().any(|number| number == to));
-    found.ok_or_else(|| format!("there is no revision {to}; there are {}", numbers(revisions)))
+    found.ok_or_else(|| format!("there is no revision {to}; there are {}", list_numbers(revisions)))
 }
 
-fn no_release(revisions: &[PodRevision]) -> String {
+fn no_release_text(revisions: &[PodRevision]) -> String {
     match revisions {
         [] | [_] => "there is no earlier revision".to_string(),
         _ => format!(
             "there is no earlier release, only restarts and undone changes; choose a revision with --to: {}",
-            numbers(revisions)
+            list_numbers(revisions)
         ),
     }
 }
 
-fn numbers(revisions: &[PodRevision]) -> String {
+fn list_numbers(revisions: &[PodRevision]) -> String {
     revisions.iter().map(|revision| revision.number.to_string()).collect::<Vec<_>>().join(", ")
 }
 
@@ -206,17 +226,17 @@ async fn incident_starts(context: PlanContext<'_>) -> Vec<Timestamp> {
     match ledger.find_incidents(&filter).await {
         Ok(incidents) => incidents.iter().map(|(incident, _)| incident.times.began).collect(),
         Err(error) => {
-            // A missing warning must not prevent a rollback.
+            // Continue without the incidents. They only serve a warning, and must not block a
+            // rollback.
             tracing::warn!(%error, "could not read the incidents for the plan of a rollback");
             Vec::new()
         }
     }
 }
 
-/// Returns true if an incident began while the workload ran `wanted`, or a revision that differs
-/// from `wanted` only by a restart.
-/// Checks only the time from the creation of a revision to the creation of its successor, because
-/// Kubernetes does not record when a workload returned to a revision.
+/// Returns true if an incident began while the workload ran the revision `wanted`, or a restart of
+/// it. Misses incidents after a rollback to that revision, because Kubernetes does not record the
+/// time of a rollback.
 fn had_incident(revisions: &[PodRevision], wanted: &PodRevision, starts: &[Timestamp]) -> bool {
     let mut by_age: Vec<&PodRevision> = revisions.iter().collect();
     by_age.sort_by_key(|revision| revision.age());
@@ -279,20 +299,20 @@ mod tests {
     #[test]
     fn with_a_number_that_revision_is_chosen_or_refused() {
         let revisions = [revision(1, "a"), revision(3, "b"), revision(4, "c")];
-        assert_eq!(numbered(&revisions, 1).unwrap().number, 1);
-        let found = numbered(&revisions, 2).err().unwrap();
+        assert_eq!(find_revision(&revisions, 1).unwrap().number, 1);
+        let found = find_revision(&revisions, 2).err().unwrap();
         assert_eq!(found, "there is no revision 2; there are 1, 3, 4");
     }
 
     #[test]
     fn defaults_of_the_server_are_ignored_and_remaining_values_are_not() {
         let wanted = json!({"spec": {"containers": [{"name": "app", "image": "a:1"}]}});
-        assert!(is_in(
+        assert!(is_subset(
             &wanted,
             &json!({"spec": {"containers": [{"name": "app", "image": "a:1", "newDefault": true}], "other": 1}})
         ));
-        assert!(!is_in(&wanted, &json!({"spec": {"containers": [{"name": "app", "image": "a:2"}]}})));
-        assert!(!is_in(
+        assert!(!is_subset(&wanted, &json!({"spec": {"containers": [{"name": "app", "image": "a:2"}]}})));
+        assert!(!is_subset(
             &wanted,
             &json!({"spec": {"containers": [{"name": "app", "image": "a:1"}, {"name": "proxy"}]}})
         ));

@@ -47,11 +47,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let body = if subject.reference.kind == "CronJob" {
         from_cron_job(source, &name)
     } else {
-        once_more(source, &name)
+        rerun_manifest(source, &name)
     };
     let pods = body["spec"]["parallelism"].as_u64().unwrap_or(1).min(u64::from(u32::MAX)) as u32;
     let within = body["spec"]["activeDeadlineSeconds"].as_u64().unwrap_or(USUAL_S).min(24 * 3600) as u32 + 60;
-    let mut blast = Blast { pods, change: PodChange::Added, ..Blast::default() };
+    let mut blast = BlastRadius { pods, change: PodChange::Added, ..BlastRadius::default() };
     if source["spec"]["suspend"] == true {
         blast.notes.push(format!("{} is suspended; this runs it anyway", subject.words()));
     }
@@ -130,8 +130,9 @@ fn from_cron_job(cron_job: &Value, name: &str) -> Value {
     if template["metadata"]["labels"].is_object() {
         metadata.insert("labels".into(), template["metadata"]["labels"].clone());
     }
-    // With a history limit of 0, the controller of the CronJob would delete the finished Job before
-    // Petrel has read its result. So the Job gets no controller, and deletes itself.
+    // A CronJob with a history limit of 0 would delete the finished Job before Petrel reads its
+    // result. In that case, do not make the CronJob the Job's controller, and let the Job delete
+    // itself.
     let limits = ["successfulJobsHistoryLimit", "failedJobsHistoryLimit"];
     let is_kept = limits.iter().all(|limit| cron_job["spec"][*limit] != 0);
     // Leave out `blockOwnerDeletion`, which needs a permission for `cronjobs/finalizers`.
@@ -157,7 +158,7 @@ fn startable(spec: &Value) -> Value {
 }
 
 /// Removes the labels and the selector that the server generated for the first Job.
-fn once_more(job: &Value, name: &str) -> Value {
+fn rerun_manifest(job: &Value, name: &str) -> Value {
     let mut metadata = metadata(job, name);
     metadata.insert("annotations".into(), json!({RUN_OF: first_run(job)}));
     let mut labels = job["metadata"]["labels"].clone();
@@ -265,7 +266,7 @@ mod tests {
             "spec": {"selector": {"matchLabels": {"controller-uid": "1"}}, "backoffLimit": 2,
                 "template": {"metadata": {"labels": {"controller-uid": "1", "batch.kubernetes.io/job-name": "x", "app": "report"}}, "spec": {"restartPolicy": "Never"}}}});
         assert_eq!(
-            once_more(&job, "x-2"),
+            rerun_manifest(&job, "x-2"),
             json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "x-2", "namespace": "shop", "annotations": {RUN_OF: "x"}, "labels": {"app": "report"}},
                 "spec": {"backoffLimit": 2, "template": {"metadata": {"labels": {"app": "report"}}, "spec": {"restartPolicy": "Never"}}}})
         );

@@ -23,9 +23,9 @@ const DEFINITION: Definition = Definition {
         "A program that the configuration allows, with its arguments, in quotes: \"df -h /data\"",
     )],
     example: "run-on node/pool=gpu \"df -h /data\" -c prod-eu",
-    // Medium here, so that healing rules can use this action without `verify`: the program reports
-    // its own success. Each plan still has a high risk, because Petrel does not know what the
-    // program does.
+    // The definition says medium risk, so that healing rules can use this action without `verify`.
+    // The program reports its own success. Each plan still has a high risk, because Petrel does not
+    // know what the program does.
     risk: Risk::Medium,
     rights: &[(&[Get, List], &[NODES])],
 };
@@ -38,9 +38,11 @@ impl Action for RunOn {
     fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
         let command = parameters["command"].as_str().unwrap_or_default();
         if hide(command) != command {
-            return Err("the command seems to contain a secret, which everybody would see".into());
+            return Err(
+                "the command seems to contain a secret, which everybody would see; remove the secret".into(),
+            );
         }
-        // In the diff, a second line would look like another command.
+        // Refuse line breaks, because in the diff a second line would look like another command.
         if command.contains(char::is_control) {
             return Err("the command contains a line break or another control character; remove it".into());
         }
@@ -80,7 +82,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     Ok(Plan {
         steps,
         diff: format!("+{}\n", shell_words::join(&command)),
-        blast: Blast { facts: vec![counted("Node", nodes.len())], ..Blast::default() },
+        blast: BlastRadius { facts: vec![counted("Node", nodes.len())], ..BlastRadius::default() },
         flow: Flow { items, ..Flow::default() },
         verify: Verify { conditions: Vec::new(), within_s: 300 },
         ..context.blank_plan(summary)

@@ -2,6 +2,7 @@
 
 use super::{free_capacity::FreeCapacity, prelude::*, workload::budgets};
 use crate::cluster::{ClusterError, NODES};
+use crate::objects::in_trouble;
 use futures::{
     TryFutureExt,
     future::{try_join, try_join3},
@@ -61,7 +62,8 @@ fn wanted(replicas: &Value, now: u32, min: Option<u64>, max: Option<u64>) -> Res
     let Some(change) = replicas.as_str() else {
         return Ok(replicas.as_u64().map_or(now, |count| count as u32));
     };
-    let change: i64 = change.parse().map_err(|_| format!("'{change}' is not a change"))?;
+    let change: i64 =
+        change.parse().map_err(|_| format!("'{change}' is not a number of replicas; write 6, +2 or -1"))?;
     let limit = |limit: u64| i64::try_from(limit).unwrap_or(i64::MAX);
     let most = max.map_or(i64::MAX, limit);
     let least = min.map_or(i64::MIN, limit).min(most);
@@ -70,7 +72,7 @@ fn wanted(replicas: &Value, now: u32, min: Option<u64>, max: Option<u64>) -> Res
         return Ok(now);
     }
     u32::try_from(wanted)
-        .map_err(|_| format!("it has only {}, so it cannot change by {change}", replica_count(now)))
+        .map_err(|_| format!("the workload has only {}, so it cannot change by {change}", replica_count(now)))
 }
 
 /// Returns `1 replica` or `6 replicas`.
@@ -111,9 +113,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     temporary(context, draft.plan(context, &subject)?).await
 }
 
-async fn impact(subject: &LiveTarget, now: u32, wanted: u32) -> Result<(Blast, Risk), ClusterError> {
+async fn impact(subject: &LiveTarget, now: u32, wanted: u32) -> Result<(BlastRadius, Risk), ClusterError> {
     let change = if wanted > now { PodChange::Added } else { PodChange::Removed };
-    let mut blast = Blast { pods: wanted.abs_diff(now), of: now, change, ..Blast::default() };
+    let mut blast = BlastRadius { pods: wanted.abs_diff(now), of: now, change, ..BlastRadius::default() };
     let namespace = subject.reference.namespace.as_deref();
     let (pods, budgets, autoscalers) =
         try_join3(subject.pods(), budgets(&subject.cluster, namespace), subject.autoscalers()).await?;
@@ -121,14 +123,22 @@ async fn impact(subject: &LiveTarget, now: u32, wanted: u32) -> Result<(Blast, R
         budgets.on(&pods, &mut blast);
         if wanted == 0 { Risk::High } else { Risk::Medium }
     } else {
-        // A running pod is more accurate than the template: it has defaults and sidecars.
+        // Take the size of a new pod from a running pod if possible. The template lacks defaults
+        // and injected sidecars.
         let like = pods.first().map_or(&subject.template()["spec"], |pod| &pod["spec"]);
         let room = FreeCapacity::on(&subject.cluster, like, blast.pods).await;
         blast.notes.extend(shortage(&room, blast.pods));
         risk_of_more(now, wanted, &room)
     };
+    let failing = pods.iter().filter(|pod| in_trouble(pod)).count();
     if wanted == 0 {
         blast.notes.push(super::apply::NO_REPLICA.into());
+    } else if failing > 0 {
+        blast.notes.push(format!(
+            "{} ({failing} of {}); if they still fail after the scaling, Petrel undoes it",
+            BlastRadius::ALREADY_FAILING,
+            pods.len()
+        ));
     }
     blast.notes.extend(autoscalers.unknown);
     for (name, least, most) in autoscalers.items {

@@ -9,7 +9,8 @@ use ledger::Target;
 use std::time::Duration;
 
 const MAX_NODES: u32 = 1_000;
-/// Time limit in seconds. The provider has to create machines and boot them.
+/// Time limit in seconds for scaling a node pool. It is long, because the provider has to create
+/// machines and boot them.
 const WITHIN_S: u32 = 30 * 60;
 /// If a pool has these annotations, the Cluster Autoscaler sets its number of nodes.
 const AUTOSCALED: [&str; 2] = [
@@ -48,7 +49,7 @@ impl Action for ScaleNodes {
 }
 
 /// The object that sets the number of nodes in a pool.
-struct Keeper {
+struct PoolOwner {
     subject: LiveTarget,
     /// The desired number of nodes in the pool.
     wanted: u32,
@@ -60,10 +61,10 @@ struct Keeper {
     config: Option<PoolConfig>,
 }
 
-impl Keeper {
-    async fn of(context: &PlanContext<'_>) -> Result<Keeper> {
+impl PoolOwner {
+    async fn of(context: &PlanContext<'_>) -> Result<PoolOwner> {
         if context.target.kind == POOL {
-            return Keeper::configured(context).await;
+            return PoolOwner::configured(context).await;
         }
         let subject = LiveTarget::read(context).await?;
         if let Some(bounds) = autoscaled(&subject.object) {
@@ -76,10 +77,10 @@ impl Keeper {
         let namespace = subject.reference.namespace.as_deref().unwrap_or_default();
         let names = nodes_of(&subject.cluster, namespace, &subject.reference.name).await?;
         let there = ["/status/replicas", "/status/readyReplicas"].map(String::from).into();
-        Ok(Keeper { wanted: subject.replicas(), there, names, config: None, subject })
+        Ok(PoolOwner { wanted: subject.replicas(), there, names, config: None, subject })
     }
 
-    async fn configured(context: &PlanContext<'_>) -> Result<Keeper> {
+    async fn configured(context: &PlanContext<'_>) -> Result<PoolOwner> {
         let (cluster, target) = (context.cluster, context.target);
         let is_it = |pool: &&PoolConfig| {
             pool.name == target.name && target.namespace.as_ref() == Some(&pool.namespace)
@@ -101,7 +102,10 @@ impl Keeper {
         let uid = Some(text(&object, "/metadata/uid"));
         reference.uid = uid.clone();
         let wanted = object.pointer(&config.nodes).and_then(Value::as_u64).ok_or_else(|| {
-            PlanError::Invalid(format!("{} {} has no number at {}", config.kind, config.object, config.nodes))
+            PlanError::Invalid(format!(
+                "{} {} has no node count at {}; check its [[cluster.pool]] in petrel.toml",
+                config.kind, config.object, config.nodes
+            ))
         })?;
         let names = nodes_of_pool(cluster, &config.name).await?;
         if names.is_empty() {
@@ -115,7 +119,7 @@ impl Keeper {
             target: Target { uid, ..target.clone() },
         };
         let there = vec![config.ready.clone()];
-        Ok(Keeper { wanted: wanted as u32, there, names, config: Some(config.clone()), subject })
+        Ok(PoolOwner { wanted: wanted as u32, there, names, config: Some(config.clone()), subject })
     }
 
     fn change(&self, nodes: u32) -> Value {
@@ -127,12 +131,12 @@ impl Keeper {
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
-    let keeper = Keeper::of(&context).await?;
-    let subject = &keeper.subject;
+    let pool_owner = PoolOwner::of(&context).await?;
+    let subject = &pool_owner.subject;
     let days = context.parameters["days"].as_u64().unwrap_or(30);
     let ahead = Duration::from_secs(days * 86_400);
-    let need = need(&subject.cluster, &keeper.names, ahead, context.at).await?;
-    let now = keeper.wanted;
+    let need = need(&subject.cluster, &pool_owner.names, ahead, context.at).await?;
+    let now = pool_owner.wanted;
     let asked = context.parameters["nodes"].as_u64().map(|nodes| nodes as u32);
     let wanted = asked.unwrap_or_else(|| need.then.max(now));
     if wanted == now {
@@ -140,7 +144,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             if asked.is_none() { format!(" for {days} days, headroom included") } else { String::new() };
         return Err(PlanError::Nothing(format!("{} has {now} nodes{for_days}", subject.words())));
     }
-    // Refuse only decreases. More nodes always help, even if they are not enough.
+    // Check that the nodes suffice only if the pool shrinks. Growing a pool always helps, even if
+    // it stays too small.
     if wanted < now && wanted < need.now {
         return Err(PlanError::Invalid(format!(
             "the pods on {} already need {} nodes to survive the loss of one; {wanted} are too few",
@@ -153,24 +158,24 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         pointer: pointer.clone(),
         equals: wanted.into(),
     };
-    let change = keeper.change(wanted);
+    let change = pool_owner.change(wanted);
     let mut draft = Draft::new(subject, PatchKind::Merge, change).await?;
     draft.summary = format!("scale {} from {now} to {wanted} nodes", subject.words());
     draft.about_replicas = true;
     draft.blast = blast(&need, now, wanted, days);
     draft.risk = if wanted < now { Risk::High } else { Risk::Medium };
-    draft.conditions = keeper.there.iter().map(status).collect();
+    draft.conditions = pool_owner.there.iter().map(status).collect();
     draft.within_s = WITHIN_S;
     draft.plan(context, subject)
 }
 
-fn blast(need: &NodesNeeded, now: u32, wanted: u32, days: u64) -> Blast {
+fn blast(need: &NodesNeeded, now: u32, wanted: u32, days: u64) -> BlastRadius {
     let mut facts = vec![
         ("Needed now".to_string(), format!("{} nodes, headroom included", need.now)),
         (format!("Needed in {days} days"), format!("{} nodes", need.then)),
     ];
     facts.extend(need.facts.clone());
-    let mut blast = Blast { facts, ..Blast::default() };
+    let mut blast = BlastRadius { facts, ..BlastRadius::default() };
     if wanted < now {
         blast.notes.push(format!("drains and removes {} of {now} nodes; their pods move", now - wanted));
         blast.notes.push("the data in local and emptyDir volumes on these nodes is lost".to_string());

@@ -76,8 +76,8 @@ pub async fn in_effect(context: &PlanContext<'_>) -> Result<Vec<Request>, PlanEr
     Ok(others)
 }
 
-/// Fails if a drill is running, or if a temporary change has written one of the same fields.
-/// The new plan would take their values for the previous state, and so make them permanent.
+/// Fails if a drill is running, or if another temporary change affects the same fields. At its end,
+/// the new change would restore their temporary values, and so make them permanent.
 async fn check_overlap(context: &PlanContext<'_>, plan: &Plan) -> Result<(), PlanError> {
     if let Some(drill) = running(context).await?.iter().find(|other| other.plan.fault().is_some()) {
         return Err(PlanError::Occupied(format!(

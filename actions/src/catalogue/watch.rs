@@ -30,7 +30,7 @@ pub struct AppliedProposal {
     /// The `spec` fields that the proposal has set.
     wanted: Value,
     floors: Option<Floors>,
-    /// Computed on first use, because the schedule must also work without Prometheus.
+    /// The forecast is computed on first use, so that the schedule works even without Prometheus.
     forecast: OnceCell<Option<ExpectedLoad>>,
 }
 
@@ -120,8 +120,8 @@ impl AppliedProposal {
     ) -> Result<Option<WatchRecord>, PlanError> {
         let Some(forecast) = self.forecast(cluster).await? else { return Ok(None) };
         let slowest_start = self.slowest_start(cluster, now).await?;
-        // The forecast may start minutes after the last measured value.
-        // The first value of the forecast applies to these minutes.
+        // Compare the load from the end of the request on. If the forecast starts a few minutes
+        // later, its first value covers the gap.
         let begun = self.request.updated_at.as_second();
         let since = Duration::from_secs(u64::try_from(now.as_second() - begun).unwrap_or(0));
         let step = (since / STEPS).clamp(MIN_STEP, forecast.step.max(MIN_STEP));

@@ -6,9 +6,9 @@ use crate::cluster::{
     Readable,
 };
 use crate::json::items;
-use crate::objects::{Selector, pods_of, text};
+use crate::objects::{Selector, WORKLOADS, pods_of, text};
 use crate::{cluster, host};
-use ledger::{Blast, Condition, ObjectRef, PatchKind, Plan, Target};
+use ledger::{BlastRadius, Condition, ObjectRef, PatchKind, Plan, Target};
 use serde_json::Value;
 
 /// The kinds that Petrel lists to plan and watch a rollout.
@@ -23,17 +23,18 @@ const LONGEST_VERIFY_S: u32 = 2 * 3600;
 pub struct LiveTarget {
     pub cluster: Cluster,
     pub object: Value,
-    /// Reference with the uid. Machines outside of the cluster have none.
+    /// Reference to the object, with its uid. Machines outside of the cluster have no uid.
     pub reference: ObjectRef,
     /// The target with the uid of the object.
     pub target: Target,
 }
 
 impl LiveTarget {
+    /// Fails if the target is a workload that is being deleted. Its controller ignores changes.
     pub async fn read(context: &PlanContext<'_>) -> Result<LiveTarget, PlanError> {
         let target = context.target;
         let kind = cluster::by_word(&target.kind).ok_or_else(|| {
-            PlanError::Invalid(format!("{} is not a kind that can be changed here", target.kind))
+            PlanError::Invalid(format!("this action cannot change objects of kind {}", target.kind))
         })?;
         let namespace = match (&target.namespace, kind.namespaced) {
             (None, true) => {
@@ -51,6 +52,12 @@ impl LiveTarget {
             "Node" => host::machine(context.cluster, &reference).await?,
             _ => context.cluster.get(&reference).await?,
         };
+        if WORKLOADS.contains(&kind.kind) && object["metadata"]["deletionTimestamp"].is_string() {
+            return Err(PlanError::Invalid(format!(
+                "{} {name} is being deleted, so a change would have no effect",
+                kind.kind
+            )));
+        }
         reference.uid = object["metadata"]["uid"].as_str().map(String::from);
         let target = Target { kind: kind.kind.into(), uid: reference.uid.clone(), ..target.clone() };
         Ok(LiveTarget { cluster: context.cluster.clone(), object, reference, target })
@@ -103,14 +110,14 @@ impl LiveTarget {
 
     /// Returns the impact of an action on all pods, with their disruption budgets.
     /// The notes in the result say what Petrel could not read.
-    pub async fn blast(&self) -> Result<Blast, ClusterError> {
+    pub async fn blast(&self) -> Result<BlastRadius, ClusterError> {
         let (pods, budgets) = futures::future::try_join(
             self.pods(),
             budgets(&self.cluster, self.reference.namespace.as_deref()),
         )
         .await?;
         let count = pods.len() as u32;
-        let mut blast = Blast { pods: count, of: count, ..Blast::default() };
+        let mut blast = BlastRadius { pods: count, of: count, ..BlastRadius::default() };
         budgets.on(&pods, &mut blast);
         Ok(blast)
     }
@@ -144,7 +151,7 @@ impl LiveTarget {
     }
 
     /// Adds notes about a change of the pod template, for approvers.
-    pub fn rollout_notes(&self, blast: &mut Blast) {
+    pub fn rollout_notes(&self, blast: &mut BlastRadius) {
         if self.is_paused() {
             blast.notes.push(format!("{} is paused: its pods change only when it is resumed", self.words()));
         } else if self.updates_on_delete() {
@@ -196,7 +203,8 @@ impl LiveTarget {
         } else if self.reference.kind == "StatefulSet" && self.replicas() == 1 {
             notes.push(format!("{name} has only one pod, which stops before the new one starts"));
         }
-        // Most Deployments have such volumes for scratch files, so a warning would be noise.
+        // Warn about lost data in short-lived volumes only for StatefulSets. Most Deployments keep
+        // only scratch files there.
         for kind in
             short_lived_volumes(self.template()).iter().filter(|_| self.reference.kind == "StatefulSet")
         {
@@ -205,8 +213,8 @@ impl LiveTarget {
         notes
     }
 
-    /// Returns the conditions to verify after a change of the pod template.
-    /// If the change starts no rollout, returns `fields`.
+    /// Returns the conditions that verify a change of the pod template. If the change starts no
+    /// rollout, returns the fallback conditions in `fields`.
     pub fn rollout_conditions(&self, fields: Vec<Condition>) -> Vec<Condition> {
         if self.is_paused() || self.updates_on_delete() {
             return fields;
@@ -247,7 +255,7 @@ impl DisruptionBudgets {
     /// Adds the disruption budgets that select these pods, with notes about budgets at their limit.
     /// Use this function for actions that ignore disruption budgets: rollouts, scaling and
     /// deletions.
-    pub fn on(&self, pods: &[Value], blast: &mut Blast) {
+    pub fn on(&self, pods: &[Value], blast: &mut BlastRadius) {
         blast.notes.extend(self.0.unknown.clone());
         for (name, allowed) in self.of(pods) {
             if allowed == 0 {
@@ -261,7 +269,7 @@ impl DisruptionBudgets {
 
     /// Adds a note about budgets that block evictions.
     /// Names no budgets, because some readers of the request may not see their namespaces (G13).
-    pub fn respected(&self, pods: &[Value], blast: &mut Blast) {
+    pub fn respected(&self, pods: &[Value], blast: &mut BlastRadius) {
         blast.notes.extend(self.0.unknown.clone());
         match self.of(pods).filter(|(_, allowed)| *allowed == 0).count() {
             0 => {}

@@ -13,14 +13,15 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
     let answer: Value = serde_json::from_slice(body).unwrap_or(Value::Null);
     let reason = answer["reason"].as_str().unwrap_or_default().to_string();
     let message = match answer["message"].as_str() {
-        // The message can repeat invalid values, which may be secrets.
+        // Hide secrets, because the API server's message can quote invalid values.
         Some(message) if !message.is_empty() => hide(&without_objects(message)),
         _ => {
-            let text: String = String::from_utf8_lossy(body).chars().take(200).collect();
-            format!("answered {status} {}", hide(text.trim())).trim_end().to_string()
+            let text: String = hide(&String::from_utf8_lossy(body)).chars().take(200).collect();
+            format!("answered {status} {}", text.trim()).trim_end().to_string()
         }
     };
-    // Admission policies choose their own message, and cards show text in backticks as a command.
+    // Replace backticks, because cards show text in backticks as a command, and admission policies
+    // can put any text into the message.
     let message = message.replace('`', "'");
     let has_cause = |reason: &str| items(&answer["details"]["causes"]).any(|cause| cause["reason"] == reason);
     let budget = || message.contains("disruption budget") || has_cause("DisruptionBudget");
@@ -43,7 +44,8 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
         401 | 403 => ClusterError::Forbidden { message },
         400 | 413 | 415 | 422 => ClusterError::Invalid { message },
         429 if budget() => ClusterError::Budget { message },
-        // The API server calls webhooks before it stores a change.
+        // After a server error, a write may have happened, unless an admission webhook failed. The
+        // API server calls these webhooks before it stores a change.
         500.. if writes && !message.contains("failed calling webhook") => ClusterError::Unreachable {
             cluster: cluster.to_string(),
             why: format!("{what}: {message} ({status})"),
@@ -51,6 +53,7 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
         _ => ClusterError::Other {
             cluster: cluster.to_string(),
             message: format!("{what}: {message} ({status})"),
+            status: Some(status),
         },
     }
 }
@@ -60,7 +63,8 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
 pub fn without_objects(message: &str) -> String {
     /// A quoted value with more characters than this counts as a whole object, not a field.
     const MAX_FIELD_CHARS: usize = 200;
-    // A diff of the whole pod follows the first line.
+    // Keep only the first line of a refused pod update. The other lines are a diff of the whole
+    // pod.
     let lines = message.split_once('\n').filter(|_| message.contains("pod updates may not"));
     let message = lines.map_or(message, |(first, _)| first);
     // Server-side apply prints a value of the wrong type with all its content.
@@ -150,6 +154,13 @@ mod tests {
         }
         let exists = of(409, "AlreadyExists", "exists", true);
         assert!(matches!(exists, ClusterError::Conflict { reason, .. } if reason == "AlreadyExists"));
+    }
+
+    #[test]
+    fn a_long_answer_of_a_proxy_is_not_cut_inside_a_secret() {
+        let body = format!("{} postgres://app:swordfish@db", "x".repeat(179));
+        let shown = refusal("prod", "Pod a", 502, body.as_bytes(), false).to_string();
+        assert!(!shown.contains("sword"), "{shown}");
     }
 
     #[test]

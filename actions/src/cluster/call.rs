@@ -50,7 +50,7 @@ impl Cluster {
 
     /// Returns a general error. For a write that may have happened, use `unreachable`.
     pub(super) fn other(&self, message: impl Into<String>) -> ClusterError {
-        ClusterError::Other { cluster: self.name().to_string(), message: message.into() }
+        ClusterError::Other { cluster: self.name().to_string(), message: message.into(), status: None }
     }
 
     /// Returns the error for a write that may have happened.
@@ -127,8 +127,8 @@ impl Cluster {
         Err(refusal)
     }
 
-    /// Forgets the kinds of an API version that the cluster no longer serves.
-    /// The next call finds them in another version.
+    /// Removes the cached kinds of an API version that the cluster no longer serves. The next call
+    /// then discovers their new version.
     fn forget_kinds(&self, path: &str) {
         let is_gone =
             |kind: &Served| path::group_path(&kind.api_version).is_ok_and(|group| path.starts_with(&group));
@@ -145,7 +145,7 @@ impl Cluster {
             let why = self.0.last_failure.lock().unwrap_or_else(PoisonError::into_inner).clone();
             ClusterError::Open { cluster: self.name().to_string(), why }
         })?;
-        // An error here does not mean that the cluster is down.
+        // A failure to get a free slot or a client does not mean that the cluster is down.
         let prepared = tokio::time::timeout(timeout, async {
             let turn = self.0.turns.acquire().await.map_err(|error| error.to_string())?;
             Ok::<_, String>((turn, self.client().await?))
@@ -158,7 +158,9 @@ impl Cluster {
             }
             Err(_) => {
                 let limit = timeout.as_secs();
-                let why = format!("not sent: no free slot or no credentials within {limit} s");
+                let why = format!(
+                    "the call was not sent within {limit} s: too many calls are running, or Petrel is still waiting for credentials"
+                );
                 self.silent(&why);
                 Err(self.other(why))
             }
@@ -179,7 +181,11 @@ impl Cluster {
             self.answered();
             return self.other(connect::sign_in_failed(auth));
         }
-        tracing::info!(cluster = self.name(), error = answer::chain(error), "a call got no answer");
+        tracing::info!(
+            cluster = self.name(),
+            error = answer::chain(error),
+            "the cluster did not answer a call"
+        );
         self.lost(answer::no_answer(error))
     }
 
@@ -195,8 +201,8 @@ impl Cluster {
             return Ok(client.clone());
         }
         let (config, runtime) = (self.0.config.clone(), tokio::runtime::Handle::current());
-        // The thread keeps the lock even if this call times out. The next call then waits for the
-        // same credentials plugin, and does not start another one.
+        // The thread that creates the client keeps the lock even if this call times out. The next
+        // call then waits for the running credentials plugin instead of starting another one.
         let created = tokio::task::spawn_blocking(move || {
             let client = connect::client(&config, &runtime)?;
             *known = Some(client.clone());

@@ -60,9 +60,9 @@ pub async fn certificate(config: &ClusterConfig) -> Option<Vec<u8>> {
     seen.peer_certificate().map(<[u8]>::to_vec)
 }
 
-/// Creates a client that reads its credentials again when they expire.
-/// It also does so after a 401 response, and retries once.
-/// The retry is safe for writes, because API servers check credentials before anything else.
+/// Creates a client that reloads its credentials when they expire. After a 401 response, the client
+/// reloads them and retries once. The retry is safe for writes, because API servers check
+/// credentials first.
 fn renewing(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle) -> Result<Client, String> {
     let _entered = runtime.enter();
     let connection = Arc::new(Connection {
@@ -82,7 +82,8 @@ fn renewing(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle)
 struct Connection {
     config: ClusterConfig,
     silence: Option<Duration>,
-    /// How often the credentials were read, and the client with the newest ones.
+    /// The number of times that the credentials were read, and the client with the newest
+    /// credentials.
     current: RwLock<(u64, Client)>,
     /// Allows only one renewal of credentials at a time.
     renewal: Arc<tokio::sync::Mutex<()>>,
@@ -103,8 +104,8 @@ impl Connection {
         }
     }
 
-    /// Like [`Connection::renewed`], but waits at most half the timeout of a call.
-    /// After an error, a later call can succeed.
+    /// Returns a client with new credentials, like [`Connection::renewed`], but waits at most half
+    /// the timeout of a call.
     async fn renewed_soon(self: &Arc<Self>, version: u64) -> Result<Client, kube::Error> {
         let patience = Duration::from_secs(self.config.timeout_s.max(1)) / 2;
         let renewed = timeout(patience, self.renewed(version)).await;
@@ -124,7 +125,7 @@ impl Connection {
             return Ok(client);
         }
         let (this, runtime) = (self.clone(), Handle::current());
-        // The thread keeps the lock even if this call times out.
+        // Move the lock into the thread, so that no second renewal starts if this call times out.
         let renewed = tokio::task::spawn_blocking(move || {
             let _renewal = renewal;
             let client = connect(&this.config, this.silence, &runtime)?;
@@ -169,7 +170,7 @@ async fn sign_in(auth: &mut AuthInfo, takes: Duration) -> Result<Option<Timestam
         .env("KUBERNETES_EXEC_INFO", info.to_string())
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
-        // The output may contain credentials (G12).
+        // Discard the plugin's error output, because it may contain credentials (G12).
         .stderr(Stdio::null())
         .process_group(0)
         .spawn()
@@ -184,7 +185,7 @@ async fn sign_in(auth: &mut AuthInfo, takes: Duration) -> Result<Option<Timestam
     if !ended.status.success() {
         return Err(format!("failed ({})", ended.status));
     }
-    // Some plugins print YAML.
+    // Parse the output as YAML, because some credentials plugins print YAML instead of JSON.
     let printed: Value = serde_saphyr::from_slice(&ended.stdout).unwrap_or_default();
     let text = |field: &str| printed["status"][field].as_str();
     let certificate = text("clientCertificateData").zip(text("clientKeyData"));
@@ -228,7 +229,7 @@ fn read(config: &ClusterConfig, runtime: &Handle) -> Result<Config, String> {
             if let Some(file) = &config.token_file {
                 let token = std::fs::read_to_string(file)
                     .map_err(|error| format!("cannot read token file {}: {error}", file.display()))?;
-                // Token files that people write end with a newline.
+                // Trim the token, because files that people write usually end with a newline.
                 kube.auth_info.token = Some(token.trim().into());
             }
             kube
@@ -237,6 +238,12 @@ fn read(config: &ClusterConfig, runtime: &Handle) -> Result<Config, String> {
             format!("Petrel is not in a cluster: {}; set kubeconfig or server in [[cluster]]", chain(&error))
         })?,
     };
+    // kube adds the kubeconfig's `as` and `as-groups` to every call. Each impersonated person would
+    // get the rights of these groups.
+    let auth = &kube.auth_info;
+    if config.impersonate && (auth.impersonate.is_some() || auth.impersonate_groups.is_some()) {
+        return Err("with impersonate = true, the kubeconfig must not set as or as-groups".into());
+    }
     if kube.cluster_url.scheme_str() == Some("http") && kube.root_cert.is_none() {
         // Without TLS there is nothing to verify, and the machine may have no certificates.
         kube.root_cert = Some(Vec::new());
@@ -301,6 +308,29 @@ VUmb5Dy6BcO1U88hjOE2poIwk0bwiskgLScGqJfCM8aK8wwl8wk=
 
     fn config(server: &str) -> ClusterConfig {
         serde_json::from_value(serde_json::json!({"name": "x", "server": server, "timeout_s": 1})).unwrap()
+    }
+
+    #[tokio::test]
+    async fn people_do_not_get_the_groups_that_a_kubeconfig_impersonates() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("kubeconfig");
+        let kubeconfig = json!({
+            "current-context": "x",
+            "contexts": [{"name": "x", "context": {"cluster": "x", "user": "x"}}],
+            "clusters": [{"name": "x", "cluster": {"server": "http://127.0.0.1:6443"}}],
+            "users": [{"name": "x", "user": {"token": "t", "as": "petrel", "as-groups": ["admins"]}}],
+        });
+        std::fs::write(&file, kubeconfig.to_string()).unwrap();
+        let runtime = Handle::current();
+        let both = tokio::task::spawn_blocking(move || {
+            [false, true].map(|impersonate| {
+                let config = json!({"name": "x", "kubeconfig": file, "impersonate": impersonate});
+                read(&serde_json::from_value(config).unwrap(), &runtime).map(drop)
+            })
+        });
+        let [as_petrel, as_people] = both.await.unwrap();
+        as_petrel.unwrap();
+        assert!(as_people.unwrap_err().contains("as-groups"));
     }
 
     #[tokio::test]

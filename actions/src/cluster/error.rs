@@ -1,8 +1,5 @@
 pub type Result<T, E = ClusterError> = std::result::Result<T, E>;
 
-/// The end of an error text about a missing object. See [`crate::catalogue::means_not_found`].
-pub(crate) const DOES_NOT_EXIST: &str = "does not exist";
-
 /// Why a call to a cluster failed.
 /// After a write, every error except `Unreachable` means that the write did not happen.
 #[derive(Debug, thiserror::Error)]
@@ -14,7 +11,7 @@ pub enum ClusterError {
         /// The configured cluster with the most similar name.
         suggestion: Option<String>,
     },
-    #[error("{what} {}", DOES_NOT_EXIST)]
+    #[error("{what} does not exist")]
     NotFound { what: String },
     /// Status 409: the object has changed, or already exists.
     #[error("conflict: {message}")]
@@ -41,11 +38,16 @@ pub enum ClusterError {
     /// The response is missing, or it is a server error. A write may have happened.
     #[error("cluster {cluster}: {why}")]
     Unreachable { cluster: String, why: String },
-    /// The circuit breaker is open, so the call was not sent. `why` repeats the last failure, so
-    /// that Petrel does not edit cards on every retry.
+    /// The circuit breaker is open, so the call was not sent. `why` is the text of the last real
+    /// failure. It stays the same between retries, so cards need no edit.
     #[error("cluster {cluster}: {why}")]
     Open { cluster: String, why: String },
     /// Any other error: no connection, the server is busy, or a read failed.
     #[error("cluster {cluster}: {message}")]
-    Other { cluster: String, message: String },
+    Other {
+        cluster: String,
+        message: String,
+        /// The HTTP status, if the API server answered with an error.
+        status: Option<u16>,
+    },
 }

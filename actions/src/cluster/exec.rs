@@ -113,7 +113,8 @@ async fn read(connection: Connection, prints: usize) -> Result<Executed, Broken>
     let mut stream = connection.into_stream();
     let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
     while let Some(message) = stream.next().await {
-        let Ok(message) = message.inspect_err(|error| tracing::info!(%error, "lost a command's connection"))
+        let Ok(message) = message
+            .inspect_err(|error| tracing::info!(%error, "lost the connection to a command in a container"))
         else {
             break;
         };

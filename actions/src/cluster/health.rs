@@ -25,6 +25,17 @@ pub struct Health {
     pub labels: BTreeMap<String, String>,
 }
 
+impl Health {
+    /// Returns true if Petrel can use the cluster. Nodes that are not ready do not prevent that.
+    pub fn is_usable(&self) -> bool {
+        self.version.is_some() && self.trouble == self.nodes.and_then(trouble_of_nodes)
+    }
+}
+
+fn trouble_of_nodes((ready, all): (u32, u32)) -> Option<String> {
+    (ready < all).then(|| format!("{} of {all} nodes are not ready", all - ready))
+}
+
 impl Clusters {
     /// Checks all clusters at the same time, each with its own timeout.
     pub async fn health(&self) -> Vec<Health> {
@@ -70,12 +81,10 @@ impl Cluster {
                 Ok(nodes) => {
                     let ready = nodes.iter().filter(|node| has_condition(node, "Ready")).count();
                     health.nodes = Some((ready as u32, nodes.len() as u32));
-                    if ready < nodes.len() {
-                        health.trouble =
-                            Some(format!("{} of {} nodes are not ready", nodes.len() - ready, nodes.len()));
-                    }
+                    health.trouble = health.nodes.and_then(trouble_of_nodes);
                 }
-                // Only a watched cluster needs the permission for nodes.
+                // Ignore a missing permission to list nodes. Only watched clusters need it, and
+                // their permissions are checked below.
                 Err(ClusterError::Forbidden { .. }) => {}
                 Err(error) => health.trouble = Some(error.to_string()),
             }
@@ -92,5 +101,24 @@ impl Cluster {
         health.latency_ms = Some(self.0.latency_ms.load(std::sync::atomic::Ordering::Relaxed))
             .filter(|known| *known != u64::MAX && asked.is_ok());
         health
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_is_not_ready_does_not_make_a_cluster_unusable() {
+        let health = |trouble: Option<String>| Health {
+            name: "prod".into(),
+            version: Some("v1.36.1".into()),
+            latency_ms: None,
+            nodes: Some((2, 3)),
+            trouble,
+            labels: BTreeMap::new(),
+        };
+        assert!(health(trouble_of_nodes((2, 3))).is_usable());
+        assert!(!health(Some("Petrel cannot detect problems".into())).is_usable());
     }
 }

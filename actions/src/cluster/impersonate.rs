@@ -12,8 +12,8 @@ impl Cluster {
         self.0.config.impersonate
     }
 
-    /// Returns the same cluster, but all its calls impersonate `user`.
-    /// The new handle shares connections, circuit breaker and limits with the old one.
+    /// Returns a handle to the same cluster whose calls impersonate `user`. Both handles share
+    /// connections, circuit breaker and limits.
     pub fn acting_as(&self, user: KubernetesUser) -> Cluster {
         Cluster(self.0.clone(), Some(Arc::new(user)))
     }

@@ -18,7 +18,8 @@ const ROWS: (&str, &str) = (TABLE, "rows");
 const METADATA: (&str, &str) =
     ("application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json", "items");
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
-/// Asks for all kinds of a group in one response. Clusters before 1.30 use the second version.
+/// The media types that make discovery return all kinds in one response. Clusters before Kubernetes
+/// 1.30 support only `v2beta1`.
 const DISCOVERY: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,\
 application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList";
 
@@ -132,8 +133,8 @@ impl Cluster {
         Ok([entries(&mut core["items"]), entries(&mut others["items"])].concat())
     }
 
-    /// Reads a list page by page, up to `limit` entries.
-    /// Returns the last page without its entries, and what `part` returns for each entry.
+    /// Reads a list page by page, up to `limit` entries, and converts each entry with `part`. Also
+    /// returns the last page without its entries.
     async fn pages<T, const N: usize>(
         &self,
         (accept, field): (&'static str, &str),
@@ -153,9 +154,7 @@ impl Cluster {
             let page = format!("{path}{}", path::query(&pairs));
             let mut page = match self.read_as(accept, page, &format!("{kind} list")).await {
                 // Status 410 means that the continue token has expired. Start again, once.
-                Err(ClusterError::Other { message, .. })
-                    if token.is_some() && !restarted && message.ends_with("(410)") =>
-                {
+                Err(ClusterError::Other { status: Some(410), .. }) if token.is_some() && !restarted => {
                     (all, token, restarted) = (Vec::new(), None, true);
                     continue;
                 }

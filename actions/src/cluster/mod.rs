@@ -31,7 +31,6 @@ pub use config::{ClusterConfig, is_production};
 pub use connect::install_tls;
 pub(crate) use connect::{WATCH_S, cluster_of};
 pub use discover::Discovered;
-pub(crate) use error::DOES_NOT_EXIST;
 pub use error::{ClusterError, Result};
 pub use exec::{ExecLimits, Executed};
 pub use health::Health;

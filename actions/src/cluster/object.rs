@@ -27,8 +27,8 @@ impl Cluster {
     pub async fn find(&self, object: &ObjectRef) -> Result<Option<Value>> {
         let name = what(object);
         match self.read(self.path_of(object).await?, &name).await {
-            // Compare the text to tell a missing object from a kind that the cluster does not
-            // serve.
+            // `NotFound` can also mean that the cluster does not serve the kind. Return `None` only
+            // if the error names the object itself.
             Err(ClusterError::NotFound { what }) if what == name => Ok(None),
             found => found.map(Some),
         }
@@ -114,11 +114,10 @@ impl Cluster {
         self.json(ApiCall { method, body, writes: !dry_run, ..self.reading(path, &what(object)) }).await
     }
 
-    /// Gives up ownership of the fields that Petrel patched.
-    /// Helm and GitOps tools can then apply the object without a conflict.
-    /// Petrel keeps the fields that it applied, so that the next `apply` can remove them.
-    /// With `created`, it also gives up the fields of an object that Petrel created.
-    /// Fails with `Conflict` if the object changes at the same time.
+    /// Gives up ownership of the fields that Petrel patched, so that Helm and GitOps tools can
+    /// apply the object without a conflict. Fields from a server-side apply stay Petrel's, so that
+    /// the next `apply` can remove them. Set `created` if Petrel created the object. Fails with
+    /// `Conflict` if the object changes at the same time.
     pub async fn disown(&self, object: &ObjectRef, created: bool) -> Result<()> {
         let seen = self.get(object).await?;
         let Some(managers) = managers(&seen, created) else { return Ok(()) };
@@ -245,7 +244,8 @@ impl Cluster {
                         let preferred =
                             group["preferredVersion"]["groupVersion"].as_str().unwrap_or_default();
                         let other = self.serves(preferred, name).await.map_err(|_| missing)?;
-                        // The kind may have been defined since the last discovery.
+                        // Ask for the wanted version again, because the kind may have been defined
+                        // just now.
                         match self.serves(api_version, name).await {
                             Err(ClusterError::NotFound { .. }) => other,
                             found => found?,
@@ -278,9 +278,8 @@ impl Cluster {
     }
 }
 
-/// Returns the new `managedFields` of an object that Petrel has changed or created.
-/// Returns `None` if they stay the same, or if the list would be empty.
-/// An empty list would reset the ownership of all fields.
+/// Returns the `managedFields` that [`Cluster::disown`] writes, or `None` if there is nothing to
+/// write. Never returns an empty list, which would reset the ownership of all fields.
 fn managers(seen: &Value, created: bool) -> Option<Vec<Value>> {
     let all = seen["metadata"]["managedFields"].as_array()?;
     let is_ours = |entry: &Value| entry["manager"] == FIELD_MANAGER && entry["operation"] != "Apply";

@@ -42,7 +42,7 @@ pub fn path(served: &Served, namespace: Option<&str>, name: Option<&str>) -> Res
     path.push('/');
     path.push_str(&served.plural);
     if let Some(name) = name {
-        // The names of roles often contain colons, as in `system:metrics-server`.
+        // Allow colons in the names of RBAC objects, as in `system:metrics-server`.
         let is_role = served.api_version.starts_with("rbac.authorization.k8s.io/");
         if !(is_dns_subdomain(name) || is_role && name.split(':').all(is_dns_subdomain)) {
             return Err(not_a_name("name", name));

@@ -11,24 +11,31 @@ const MAX_CHARS: usize = 400;
 /// The note says "if", because the API server's warning does not say whether the level is enforced.
 const REFUSES_PODS: &str = "if Pod Security is enforced, the cluster will refuse new pods, because they";
 
-tokio::task_local! {
-    static WARNINGS: RefCell<Vec<String>>;
+/// A warning of the API server about a dry run.
+#[derive(Debug, PartialEq, Eq)]
+pub struct DryRunWarning {
+    note: String,
+    is_pod_security: bool,
 }
 
-/// Runs `work`. Returns its result, and the warnings about its dry runs as notes for a plan.
-pub async fn with_warnings<T>(work: impl Future<Output = T>) -> (T, Vec<String>) {
+tokio::task_local! {
+    static WARNINGS: RefCell<Vec<DryRunWarning>>;
+}
+
+/// Runs `work`. Returns its result, and the warnings about its dry runs.
+pub async fn with_warnings<T>(work: impl Future<Output = T>) -> (T, Vec<DryRunWarning>) {
     WARNINGS.scope(RefCell::default(), async { (work.await, WARNINGS.with(RefCell::take)) }).await
 }
 
-/// Adds the notes from [`with_warnings`] to a plan. The API server warns about Pod Security for
-/// every change of a workload, so this leaves out that note if the plan creates no pods.
-pub fn add_warnings(plan: &mut Plan, mut warnings: Vec<String>) {
+/// Adds the API server's warnings from [`with_warnings`] to a plan as notes. Leaves out Pod
+/// Security warnings if the plan creates no pods.
+pub fn add_warnings(plan: &mut Plan, mut warnings: Vec<DryRunWarning>) {
     let scales_down = plan.action == "scale" && plan.blast.change == PodChange::Removed;
     // A temporary change can create pods when it ends.
     if (scales_down || plan.action == "pause") && plan.flow.undo != UndoWhen::Always {
-        warnings.retain(|note| !note.starts_with(REFUSES_PODS));
+        warnings.retain(|warning| !warning.is_pod_security);
     }
-    plan.blast.notes.extend(warnings);
+    plan.blast.notes.extend(warnings.into_iter().map(|warning| warning.note));
 }
 
 /// Remembers the warnings in the answer to a dry run. A header looks like `299 - "text"`.
@@ -45,11 +52,12 @@ pub(super) fn remember(headers: &HeaderMap) {
             Some((end, _)) => format!("{start} {}…", &text[..end]),
             None => format!("{start} {text}"),
         };
+        let warning = DryRunWarning { note, is_pod_security };
         // Ignore warnings outside `with_warnings`.
         let _ = WARNINGS.try_with(|all| {
             let mut all = all.borrow_mut();
-            if all.len() < MAX_WARNINGS && !all.contains(&note) {
-                all.push(note);
+            if all.len() < MAX_WARNINGS && !all.contains(&warning) {
+                all.push(warning);
             }
         });
     }
@@ -63,19 +71,21 @@ mod tests {
     async fn each_warning_becomes_one_note() {
         let header = r#"299 - "would violate PodSecurity \"restricted:latest\"""#;
         let headers = HeaderMap::from_iter([(http::header::WARNING, header.parse().unwrap())]);
-        let ((), notes) = with_warnings(async { [&headers; 2].into_iter().for_each(remember) }).await;
-        assert_eq!(notes, [format!(r#"{REFUSES_PODS} would violate PodSecurity "restricted:latest""#)]);
+        let ((), warnings) = with_warnings(async { [&headers; 2].into_iter().for_each(remember) }).await;
+        let note = format!(r#"{REFUSES_PODS} would violate PodSecurity "restricted:latest""#);
+        assert_eq!(warnings, [DryRunWarning { note, is_pod_security: true }]);
     }
 
     #[test]
     fn only_plans_that_can_create_pods_warn_about_pod_security() {
         let count = |action: &str, change: PodChange, is_temporary: bool| {
             let mut plan = Plan { action: action.into(), ..ledger::testing::plan("web") };
-            plan.blast = ledger::Blast { change, ..ledger::Blast::default() };
+            plan.blast = ledger::BlastRadius { change, ..ledger::BlastRadius::default() };
             if is_temporary {
                 plan.flow.undo = UndoWhen::Always;
             }
-            add_warnings(&mut plan, vec![REFUSES_PODS.into(), "the cluster warns: deprecated".into()]);
+            let warning = |is_pod_security| DryRunWarning { note: "a note".into(), is_pod_security };
+            add_warnings(&mut plan, vec![warning(true), warning(false)]);
             plan.blast.notes.len()
         };
         assert_eq!(count("pause", PodChange::Replaced, false), 1);

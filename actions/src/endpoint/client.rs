@@ -112,7 +112,8 @@ impl Endpoint {
         let why = format!("answered {} {said}", status.as_u16()).trim_end().to_string();
         Err(match status {
             StatusCode::TOO_MANY_REQUESTS => CallError::NotSent(why),
-            // The service may have done its work before it failed.
+            // After a server error the result is unknown, because the service may have done its
+            // work before it failed.
             status if status.is_server_error() => CallError::Lost(why),
             _ => CallError::Failed(why),
         })

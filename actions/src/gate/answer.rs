@@ -1,6 +1,6 @@
 //! Stores people's answers to the questions of running requests, such as how to handle a failure.
 
-use super::{Gate, stranger, too_long};
+use super::{Gate, refuse_long_text, stranger};
 use crate::identity;
 use crate::policy::{Policy, Who};
 use crate::secret::hide_typed;
@@ -24,14 +24,14 @@ impl Gate {
         why: Option<&str>,
         now: Timestamp,
     ) -> Result<Decided, LedgerError> {
-        if let Some(refusal) = too_long(why) {
+        if let Some(refusal) = refuse_long_text(why) {
             return Ok(Decided::Refused(refusal));
         }
         let why = why.map(hide_typed);
         let outcome = self.try_answer(request, actor, choice, question, why.clone(), now).await?;
         if let Decided::Refused(refusal) = &outcome {
             let body = json!({ "choice": choice, "why": why, "refusal": refusal });
-            self.refused("answer.refused", actor, request, body, now).await?;
+            self.record_refusal_if_request_exists("answer.refused", actor, request, body, now).await?;
         }
         Ok(outcome)
     }
@@ -83,8 +83,8 @@ impl Gate {
         choice: RunChoice,
         now: Timestamp,
     ) -> Result<(), Refusal> {
-        // If the quorum names no groups, everybody who may cancel the request can approve.
-        // Machines may cancel, but must never approve (G4).
+        // Check for machines explicitly: they may cancel a request, which can be enough to answer
+        // its questions, but they must never approve (G4).
         if choice == RunChoice::Approve && (policy.is_machine(&who.person) || actor.is_agent()) {
             return Err(Refusal::Policy { reason: "Only people can approve.".into() });
         }

@@ -1,7 +1,7 @@
 //! Decides who may cancel a request, and cancels it.
 
 use super::stored::with_facts;
-use super::{Gate, stranger, too_long};
+use super::{Gate, refuse_long_text, stranger};
 use crate::policy::{Policy, Who};
 use crate::secret::hide_typed;
 use crate::{identity, trace};
@@ -11,9 +11,8 @@ use serde_json::json;
 use tracing::{Instrument, debug_span};
 
 impl Gate {
-    /// Cancels a request. The requester and possible approvers may do that. If the request needed
-    /// no approval, the policy decides as if the person who cancels had made it. That person may
-    /// cancel if they would need no approval, or if they are among the approvers.
+    /// Cancels a request. The requester and possible approvers may cancel it. If the request needed
+    /// no approval, anybody may cancel it who could now approve it, or make it without approval.
     pub async fn cancel(
         &self,
         request: RequestId,
@@ -21,15 +20,21 @@ impl Gate {
         why: Option<&str>,
         now: Timestamp,
     ) -> Result<Decided, LedgerError> {
-        if let Some(refusal) = too_long(why) {
+        if let Some(refusal) = refuse_long_text(why) {
             return Ok(Decided::Refused(refusal));
         }
         let why = why.map(hide_typed);
         let span = trace::part_of(request, debug_span!("cancel"));
         let outcome = self.try_cancel(request, actor, why.as_deref(), now).instrument(span).await?;
         if let Decided::Refused(refusal) = &outcome {
-            self.refused("cancel.refused", actor, request, json!({ "why": why, "refusal": refusal }), now)
-                .await?;
+            self.record_refusal_if_request_exists(
+                "cancel.refused",
+                actor,
+                request,
+                json!({ "why": why, "refusal": refusal }),
+                now,
+            )
+            .await?;
         }
         Ok(outcome)
     }

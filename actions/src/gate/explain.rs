@@ -40,10 +40,16 @@ impl Gate {
                 let explained = policy.decide(Facts { asked, plan: &shown.plan });
                 Explanation::Decided(Box::new(shown.plan), explained)
             }
-            Err(Unplanned::NoPlan(why) | Unplanned::Nothing(why)) => Explanation::NoPlan(hide(&why)),
-            Err(Unplanned::Declined(refusal)) => Explanation::NoPlan(refusal.to_string()),
-            Err(Unplanned::Refused { rule, reason, trace }) => {
-                Explanation::Refused(Explained { decision: Decision::Refuse { rule, reason }, trace })
+            Err(Unplanned::NotFound(why) | Unplanned::NoPlan(why) | Unplanned::NoChange(why)) => {
+                Explanation::NoPlan(hide(&why))
+            }
+            Err(Unplanned::Refused(refusal)) => Explanation::NoPlan(refusal.to_string()),
+            Err(Unplanned::RefusedByRule { rule, reason, trace, obstacle }) => {
+                Explanation::Refused(Explained {
+                    decision: Decision::Refuse { rule, reason },
+                    trace,
+                    obstacle,
+                })
             }
             Err(Unplanned::Ledger(error)) => return Err(error),
         })

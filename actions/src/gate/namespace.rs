@@ -1,5 +1,5 @@
-//! Removes the namespace from a request for a cluster-scoped target, so that the requester cannot
-//! choose the namespace that the policy checks. For custom kinds, only the cluster knows the scope.
+//! Removes the namespace from a request for a cluster-scoped target, such as a Node. Otherwise the
+//! requester could choose which namespace the policy checks.
 
 use super::{Gate, PLAN_DEADLINE, PlannedRequest, Unplanned};
 use crate::catalogue;

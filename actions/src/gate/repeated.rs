@@ -31,7 +31,8 @@ pub(super) fn is_same_command(request: &Request, new: &Ask, keys: &Keys, now: Ti
         parameters[&name] = old.parameters[&name].clone();
     }
     let has_same_start = match (old.not_before, new.not_before) {
-        // A start such as `in 2h` gives another time in each call.
+        // Compare the delays instead of the start times, because a relative start such as `in 2h`
+        // gives a different time in each call.
         (Some(old), Some(new)) if old != new => {
             let difference = new.duration_since(now) - old.duration_since(request.created_at);
             difference.abs() <= SignedDuration::from_mins(1)
@@ -40,7 +41,8 @@ pub(super) fn is_same_command(request: &Request, new: &Ask, keys: &Keys, now: Ti
     };
     (&old.action, old.dry_run, old.break_glass) == (&new.action, new.dry_run, new.break_glass)
         && (&old.target.cluster, &old.target.kind, &old.target.name) == (&target.cluster, &target.kind, &target.name)
-        // The gate removes the namespace of a target that has none.
+        // Ignore the namespace if the stored target has none, because the gate removes it from
+        // cluster-scoped targets.
         && (old.target.namespace.is_none() || old.target.namespace == target.namespace)
         && old.parameters == parameters
         && has_same_start

@@ -1,9 +1,9 @@
 //! Asks the current policy about stored requests.
 
 use crate::cluster::{Cluster, Clusters};
-use crate::policy::{Access, Facts, Policy, RequestFacts, Who, is_freeze_rule};
+use crate::policy::{Access, Facts, Obstacle, Policy, RequestFacts, Who};
 use jiff::Timestamp;
-use ledger::{Activity, Ask, Decision, MaskedPlan, Refusal, Request, Start};
+use ledger::{Activity, Ask, MaskedPlan, Refusal, Request, Start};
 use std::collections::BTreeMap;
 
 /// Returns when a request may start if it is approved now.
@@ -25,9 +25,9 @@ pub fn start(
     Ok(start)
 }
 
-/// Fails if the approval is no longer enough. A run can start weeks after its approval. An approval
-/// is not enough any more if maintenance was cancelled or an error budget is spent. At a planned
-/// start, a stricter policy file or a removed requester also leads to a refusal.
+/// Fails if the request now needs more approval than it got, for example because maintenance was
+/// cancelled or an error budget is spent. A request with a planned start also fails if the policy
+/// file became stricter or no longer names the requester.
 fn still_enough(
     clusters: &Clusters,
     policy: &Policy,
@@ -37,15 +37,15 @@ fn still_enough(
 ) -> Result<(), Refusal> {
     let at = request.ask.not_before.unwrap_or(request.created_at);
     let is_enough = |policy: &Policy| {
-        let decide = |at| {
-            with_facts(clusters, who, &request.ask, &request.plan, at, |facts| policy.decide(facts).decision)
-        };
-        let decision = match decide(at) {
-            // A freeze was active at `at` but has ended, so decide for the current time.
-            Decision::Refuse { rule, .. } if is_freeze_rule(&rule) => decide(now),
-            decision => decision,
-        };
-        policy.is_enough(&request.decision, &decision)
+        let decide =
+            |at| with_facts(clusters, who, &request.ask, &request.plan, at, |facts| policy.decide(facts));
+        let mut explained = decide(at);
+        // A freeze at the requested start may have ended since. Ask the policy again for the
+        // current time.
+        if explained.obstacle == Some(Obstacle::Freeze) {
+            explained = decide(now);
+        }
+        policy.is_enough(&request.decision, &explained.decision)
     };
     let has_policy_changed = request.ask.not_before.is_some() && policy.version() != request.policy;
     let changed = if has_policy_changed && !(policy.person(&who.person).is_some() && is_enough(policy)) {

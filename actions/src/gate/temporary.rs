@@ -1,5 +1,5 @@
-//! Makes a change by a healing rule temporary if Argo CD or Flux would revert it.
-//! The card offers a pull request that makes the change permanent.
+//! Makes a healing rule's change temporary if Argo CD or Flux would revert it. The request's card
+//! then offers a pull request that makes the change permanent.
 
 use super::{Gate, PlannedRequest, Unplanned};
 use crate::catalogue;
@@ -26,7 +26,7 @@ impl Gate {
         let is_temporary = match &planned {
             _ if !ask.actor.is_alert() => false,
             Ok(planned) => planned.plan.blast.reverted_in_s.is_some(),
-            Err(Unplanned::Refused { rule, reason, .. }) => {
+            Err(Unplanned::RefusedByRule { rule, reason, .. }) => {
                 Decision::Refuse { rule: rule.clone(), reason: reason.clone() }.needs_pull_request()
             }
             Err(_) => false,

@@ -1,6 +1,6 @@
 //! Votes on requests, clicked or typed.
 
-use super::{Gate, start, stranger, too_long};
+use super::{Gate, refuse_long_text, start, stranger};
 use crate::policy::Who;
 use crate::secret::hide_typed;
 use crate::{identity, trace};
@@ -29,7 +29,9 @@ impl Gate {
     /// Counts a vote in one transaction, with the request's row locked. If the request is running
     /// and asks for approval of the next steps, the vote answers that question.
     pub async fn vote(&self, ballot: &Ballot, now: Timestamp) -> Result<Decided, LedgerError> {
-        if let Some(refusal) = too_long(ballot.reason.as_deref()).or(too_long(ballot.typed.as_deref())) {
+        if let Some(refusal) =
+            refuse_long_text(ballot.reason.as_deref()).or(refuse_long_text(ballot.typed.as_deref()))
+        {
             return Ok(Decided::Refused(refusal));
         }
         let span = debug_span!("vote", petrel.verdict = ballot.verdict.as_str());
@@ -55,7 +57,14 @@ impl Gate {
         match &outcome {
             Decided::Refused(refusal) => {
                 let body = json!({ "verdict": ballot.verdict, "refusal": refusal });
-                self.refused("vote.refused", &ballot.actor, ballot.request, body, now).await?;
+                self.record_refusal_if_request_exists(
+                    "vote.refused",
+                    &ballot.actor,
+                    ballot.request,
+                    body,
+                    now,
+                )
+                .await?;
             }
             Decided::Accepted(request) if request.state != RequestState::Awaiting => {
                 trace::waited(request.id, "wait for approval", request.created_at);
@@ -87,8 +96,8 @@ impl Gate {
         if ballot.actor.is_agent() {
             return Ok(Decided::Refused(Refusal::Policy { reason: "AI agents cannot vote.".into() }));
         }
-        // Read the request first only if necessary, because most votes need a single transaction.
-        // Only typed votes, freezes, caps and votes by people who are off call need this read.
+        // Most votes need only one transaction. Read the request beforehand only for a typed vote,
+        // for a voter who is off call, or while a freeze or cap can delay the run.
         let may_wait = ballot.verdict == Verdict::Approve && policy.may_delay(now);
         let may_stand_in = !policy.off_call(&who).is_empty();
         let standing = if ballot.digest.is_none() || may_wait || may_stand_in {
@@ -133,7 +142,7 @@ impl Gate {
             Voted::Refused(refusal) => Decided::Refused(refusal),
             Voted::LimitReached(LimitReached { limit: ConcurrencyLimit { cap, at_once, .. }, at_work }) => {
                 let reason = format!(
-                    "\"{cap}\" allows {at_once} running requests, and {at_work} are running. Approve again when one has ended."
+                    "The cap \"{cap}\" allows {at_once} running requests, and {at_work} are running. Approve again when one has ended."
                 );
                 Decided::Refused(Refusal::Policy { reason })
             }

@@ -112,8 +112,8 @@ impl GitConfig {
     }
 }
 
-/// Returns the `[[git]]` for a revision of a repository, or `None` if the repository has none.
-/// Fails if Petrel knows no branch whose pull requests would change this revision.
+/// Returns the `[[git]]` entry for a revision of a repository, or `None` if the repository is not
+/// configured. Fails if no configured branch matches the revision.
 pub(super) fn for_revision<'c>(
     configs: &'c [GitConfig],
     address: &str,

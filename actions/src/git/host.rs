@@ -50,7 +50,10 @@ impl Repository<'_> {
             Host::GitHub => {
                 let tree = self.get(&format!("/git/trees/{base}?recursive=1")).await?;
                 if tree["truncated"] == true {
-                    return Err(format!("{} has too many files", self.name));
+                    return Err(format!(
+                        "GitHub cannot list all files of {}, because there are too many; edit the manifests by hand",
+                        self.name
+                    ));
                 }
                 tree["tree"].as_array().cloned().unwrap_or_default()
             }
@@ -175,8 +178,8 @@ impl Repository<'_> {
         Ok((pull, merged_at.and_then(|at| at.parse().ok())))
     }
 
-    /// Whether a pull request leads from a branch of this repository into the base. People can
-    /// change the target of a pull request, and a fork can have a branch with any name.
+    /// Returns true if a pull request comes from this repository and targets the base branch. Its
+    /// branch name alone proves nothing: a fork can use any name, and people can change the target.
     fn is_into_base(&self, pull: &Value) -> bool {
         let (branch, source, target) = match self.host {
             Host::GitHub => (&pull["base"]["ref"], &pull["head"]["repo"]["id"], &pull["base"]["repo"]["id"]),
@@ -191,7 +194,10 @@ impl Repository<'_> {
             Host::GitLab => ("iid", "web_url"),
         };
         let (Some(number), Some(url)) = (answer[number].as_i64(), answer[url].as_str()) else {
-            return Err(format!("{} did not describe the pull request", self.name));
+            return Err(format!(
+                "the answer from {} lacks the number or the URL of the pull request",
+                self.name
+            ));
         };
         let is_merged = answer["merged_at"].is_string();
         let state = match answer["state"].as_str() {

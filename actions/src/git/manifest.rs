@@ -11,16 +11,24 @@ use std::ops::Range;
 /// Lists to which Petrel adds no items, because a request does not contain all their fields.
 const LISTS: [&str; 2] = ["containers", "initContainers"];
 const KUSTOMIZATIONS: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
-/// The start of the error of [`edit`] if the files have no place for a field.
-pub const NOT_SET: &str = "no manifest sets";
+
+/// Why [`edit`] changed no file.
+#[derive(Debug, thiserror::Error)]
+pub enum EditError {
+    /// The files have no place for this field. Other files may have one.
+    #[error("no manifest sets {0}")]
+    NotSet(String),
+    #[error("{0}")]
+    Refused(String),
+}
 
 pub struct ManifestFile {
     pub path: String,
     pub text: String,
 }
 
-/// A changed field.
-/// The path looks like `["spec", "template", "spec", "containers", "app", "image"]`.
+/// A changed field of a manifest, with a path such as
+/// `["spec", "template", "spec", "containers", "app", "image"]`.
 #[derive(Debug, PartialEq)]
 pub struct ManifestChange {
     pub path: Vec<String>,
@@ -63,7 +71,7 @@ pub fn changes(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), St
     };
     let changes: Vec<ManifestChange> = new.into_iter().map(change).collect();
     match changes.iter().any(|change| change.new.as_str().is_some_and(|text| text.contains("(hidden"))) {
-        true => Err("the change contains a secret".into()),
+        true => Err("the change contains a secret; edit the manifests by hand".into()),
         false => Ok((object, changes)),
     }
 }
@@ -78,7 +86,9 @@ fn leaves(
         Value::Object(fields) => fields.iter().map(|(name, value)| (name.as_str(), value)).collect(),
         Value::Array(items) => {
             let named = items.iter().map(|item| Some((item["name"].as_str()?, item)));
-            named.collect::<Option<_>>().ok_or("Petrel cannot change this list in the manifests")?
+            named
+                .collect::<Option<_>>()
+                .ok_or("Petrel cannot change a list whose items have no names; edit the manifests by hand")?
         }
         leaf => {
             found.insert(path.clone(), leaf.clone());
@@ -109,7 +119,7 @@ pub fn edit(
     object: &ObjectRef,
     changes: &[ManifestChange],
     values: &BTreeMap<String, String>,
-) -> Result<Vec<ManifestFile>, String> {
+) -> Result<Vec<ManifestFile>, EditError> {
     let mut documents: Vec<(usize, YamlNode)> = Vec::new();
     for (index, file) in files.iter().enumerate() {
         // Skip Helm templates, because they are not valid YAML.
@@ -134,7 +144,7 @@ pub fn edit(
             };
             ranked.map(|(rank, edits)| (rank, *index, edits))
         });
-        let mut found = found.collect::<Result<Vec<_>, String>>()?;
+        let mut found = found.collect::<Result<Vec<_>, String>>().map_err(EditError::Refused)?;
         found.retain(|(_, _, edits)| !edits.is_empty());
         // If a Kustomization sets the field, change only that, because it overrides the manifests.
         let rank = found.iter().map(|(rank, ..)| *rank).max();
@@ -147,24 +157,29 @@ pub fn edit(
                     Some(((*index, at), path))
                 });
                 let [(place, path)] = places.collect::<Vec<_>>()[..] else {
-                    return Err(format!("{NOT_SET} {what}"));
+                    return Err(EditError::NotSet(what));
                 };
                 let fields = missing.entry(place).or_default();
                 *path.iter().fold(fields, |fields, name| &mut fields[name]) = new.clone();
             }
-            (_, Value::Null) => return Err(format!("remove {what} from the manifests by hand")),
+            (_, Value::Null) => {
+                return Err(EditError::Refused(format!("remove {what} from the manifests by hand")));
+            }
             ([(_, index, places)], _) => {
                 edits.extend(places.iter().map(|(at, new)| (*index, at.clone(), new.clone())));
             }
             (several, _) => {
                 let names: Vec<&str> =
                     several.iter().map(|(_, index, _)| files[*index].path.as_str()).collect();
-                return Err(format!("several manifests set {what}: {}", names.join(", ")));
+                return Err(EditError::Refused(format!(
+                    "several manifests set {what}: {}",
+                    names.join(", ")
+                )));
             }
         }
     }
     edits.extend(missing.into_iter().map(|((index, at), fields)| (index, at..at, fields)));
-    apply(files, edits)
+    apply(files, edits).map_err(EditError::Refused)
 }
 
 /// Applies edits and returns the changed files.
@@ -239,8 +254,8 @@ fn gap<'c>(
     fits.then_some((at, path))
 }
 
-/// Returns the text of new fields that are inserted before an existing field.
-/// `before` is the text of the file up to the existing field.
+/// Formats new fields as YAML, indented for insertion before an existing field. `before` is the
+/// text of the file up to that field.
 fn added(before: &str, fields: &Value) -> String {
     let column = before.rsplit('\n').next().unwrap_or_default().len();
     let next_line = format!("\n{}", " ".repeat(column));
@@ -340,7 +355,8 @@ mod tests {
     ) -> Result<String, String> {
         let file = |(path, text): &(&str, &str)| ManifestFile { path: (*path).into(), text: (*text).into() };
         let values = values.iter().map(|(from, to)| (from.to_string(), to.to_string())).collect();
-        let edited = edit(files.iter().map(file).collect(), &checkout(), changes, &values)?;
+        let edited = edit(files.iter().map(file).collect(), &checkout(), changes, &values);
+        let edited = edited.map_err(|error| error.to_string())?;
         Ok(edited.into_iter().map(|file| format!("{}\n{}", file.path, file.text)).collect())
     }
 

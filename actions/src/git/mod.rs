@@ -36,11 +36,11 @@ pub async fn open(
             return Ok(known);
         }
         let files = match manifest::edit(repository.files(&path).await?, &object, &changes, &values) {
-            Err(why) if why.starts_with(manifest::NOT_SET) => {
-                missing = why;
+            Err(error @ manifest::EditError::NotSet(_)) => {
+                missing = error.to_string();
                 continue;
             }
-            edited => edited?,
+            edited => edited.map_err(|error| error.to_string())?,
         };
         let fields: Vec<String> =
             changes.iter().map(|change| format!("{} to {}", change.path.join("."), change.new)).collect();
@@ -62,11 +62,12 @@ pub async fn look(
     configs: &[GitConfig],
     pull: &PullRequest,
 ) -> Result<(PullRequest, Option<Timestamp>), String> {
-    // A repository has one `[[git]]` for each branch.
+    // Match the branch too, because a repository can have a separate `[[git]]` for each branch.
     let config = configs.iter().find(|config| {
         config.repository == pull.repository && pull.base.as_ref().is_none_or(|base| *base == config.branch)
     });
-    let config = config.ok_or_else(|| format!("{} is no longer configured", pull.repository))?;
+    let config =
+        config.ok_or_else(|| format!("petrel.toml no longer has a [[git]] for {}", pull.repository))?;
     Repository::of(config)?.look(pull.number).await
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 const KEYS: [&str; 6] = ["name", "containerPort", "mountPath", "devicePath", "ip", "topologyKey"];
 /// The field manager of HorizontalPodAutoscalers.
 const AUTOSCALER: &str = "kube-controller-manager";
-/// Fields that people and Petrel set in the cluster, and manifests rarely do.
+/// Fields that people and Petrel set directly in the cluster, and that manifests rarely contain.
 /// Each entry is the parent's JSON pointer and the field's name.
 const SET_LIVE: [(&str, &str); 5] = [
     ("/metadata", "annotations"),
@@ -27,9 +27,9 @@ pub fn overrides(change: &Value, object: &Value, managers: &[&str]) -> Option<bo
     fields.map(|fields| differs(change, &owned(object, fields))).reduce(|one, other| one || other)
 }
 
-/// Returns true if a patch changes an existing field that the manifests may set.
-/// Ownership does not show this: when somebody else changes a field, the tool stops owning the
-/// field until it applies its manifests again.
+/// Returns true if a patch changes an existing field that a GitOps tool's manifests may set. Does
+/// not rely on the tool's field ownership, which the tool loses whenever somebody else changes the
+/// field.
 pub fn may_override(change: &Value, object: &Value) -> bool {
     let mut rest = object.clone();
     for (parent, field) in SET_LIVE {
@@ -61,9 +61,9 @@ fn is_same_item(one: &Value, other: &Value) -> bool {
     !shared.is_empty() && !shared.contains(&false)
 }
 
-/// Returns the part of a value that a manager has set. `fields` is the manager's `fieldsV1`.
-/// In `fieldsV1`, `f:spec` names a field, and `k:{"name":"app"}` names an item of a list.
-/// `{}` stands for a whole value or list, or for an object to which others may have added fields.
+/// Returns the part of a value that a field manager owns, according to its `fieldsV1`. In that
+/// format, `f:spec` names a field, and `k:{"name":"app"}` names a list item. `{}` stands for a
+/// whole value or list, or for an object to which others may have added fields.
 fn owned(value: &Value, fields: &Map<String, Value>) -> Value {
     match value {
         Value::Object(parts) => {

@@ -27,7 +27,7 @@ const MAX_CHECKED_CHANGES: usize = 20;
 /// Maximum number of owners above an object. A Deployment of an operator has one or two.
 const MAX_OWNERS: usize = 4;
 
-/// A change that can affect any field.
+/// Stands for a change whose fields are unknown, so that it may affect any field.
 static ANYTHING: Value = Value::Null;
 
 /// Returns the Kubernetes permissions to read the settings of Argo CD and Flux, and to pause them.
@@ -107,8 +107,8 @@ pub async fn sources(cluster: &Cluster, object: &ObjectRef) -> Vec<ManifestSourc
     .collect()
 }
 
-/// Returns the source that a paused Kustomization or HelmRelease applies when it resumes.
-/// The values of a HelmRelease come from the Kustomization that manages it.
+/// Returns the location of the manifests that a paused Flux Kustomization or HelmRelease will
+/// apply. For a HelmRelease, this is the source of the Kustomization that manages it.
 pub async fn paused_source(cluster: &Cluster, paused: &ObjectRef) -> Option<ManifestSource> {
     let kustomization = match paused.kind.as_str() {
         "Kustomization" => cluster.get(paused).await.ok()?,

@@ -48,8 +48,8 @@ impl Tool {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
     pub tool: Tool,
-    /// The owner's namespace, if the object names one.
-    /// `None` means the namespace of Argo CD or of the release.
+    /// The namespace of the managing Application, Kustomization or release, if the object names
+    /// one. `None` means Argo CD's own namespace, or the namespace of the release.
     pub namespace: Option<String>,
     pub name: String,
     /// False if the only evidence is a label that other tools use too.
@@ -96,14 +96,20 @@ impl Owner {
             let name = label(&format!("{group}/name"))?;
             owner(tool, label(&format!("{group}/namespace")), name)
         };
-        let option = |key: &str| annotation(key).or(label(key));
-        let is_left_alone = option("kustomize.toolkit.fluxcd.io/reconcile") == Some("disabled")
-            || matches!(option("kustomize.toolkit.fluxcd.io/ssa"), Some("Ignore" | "IfNotPresent"));
+        let option = |key: &str, value: &str| has_flux_option(object, key, value);
+        let is_left_alone = option("kustomize.toolkit.fluxcd.io/reconcile", "disabled")
+            || option("kustomize.toolkit.fluxcd.io/ssa", "Ignore")
+            || option("kustomize.toolkit.fluxcd.io/ssa", "IfNotPresent");
         let tracked = annotation("argocd.argoproj.io/tracking-id").and_then(|id| application(id, object));
         tracked
             .and_then(|(namespace, name)| owner(Tool::ArgoCd, namespace, name))
             .or_else(|| flux(Tool::Kustomization, "kustomize.toolkit.fluxcd.io").filter(|_| !is_left_alone))
             .or_else(|| flux(Tool::HelmRelease, "helm.toolkit.fluxcd.io"))
+            .or_else(|| {
+                // Many installations of Argo CD track objects with this label.
+                let (namespace, name) = qualified(label("argocd.argoproj.io/instance")?);
+                owner(Tool::ArgoCd, namespace, name)
+            })
             .or_else(|| owner(Tool::Helm, None, annotation("meta.helm.sh/release-name")?))
             .or_else(|| {
                 let argo_cd = owner(Tool::ArgoCd, None, label("app.kubernetes.io/instance")?)?;
@@ -154,23 +160,21 @@ impl Owner {
                 }
                 let automated = &policy["automated"];
                 let heals = automated["selfHeal"] == true && automated["enabled"] != false;
-                let (when, within_s) = match source {
-                    None => ("at its next sync, or within seconds if self-heal is on", None),
-                    Some(_) if heals && !is_ignored => {
-                        ("in about 5 seconds, because self-heal is on", Some(10))
-                    }
-                    Some(_) => ("at its next sync", None),
-                };
-                (when.to_string(), within_s)
+                match source {
+                    None => ("at its next sync, or within seconds if self-heal is on".to_string(), None),
+                    Some(application) if heals && !is_ignored => next_self_heal(application),
+                    Some(_) => ("at its next sync".to_string(), None),
+                }
             }
             Tool::Kustomization => next_reconciliation(spec),
             Tool::HelmRelease => {
                 let detection = &spec["driftDetection"];
+                let detects = detection["mode"] == "enabled"
+                    && !has_flux_option(object, "helm.toolkit.fluxcd.io/driftDetection", "disabled")
+                    && !ignores(&detection["ignore"]);
                 match source {
                     None => ("at the next upgrade, or earlier if drift detection is on".to_string(), None),
-                    Some(_) if detection["mode"] == "enabled" && !ignores(&detection["ignore"]) => {
-                        next_reconciliation(spec)
-                    }
+                    Some(_) if detects => next_reconciliation(spec),
                     Some(_) => ("at the next upgrade".to_string(), None),
                 }
             }
@@ -186,9 +190,8 @@ impl Owner {
         })
     }
 
-    /// Returns the verb for the warning that the tool reverts a change: "will", or "may" if the
-    /// tool does not own the changed field at the moment.
-    /// Returns `None` if the manifests do not contradict the change.
+    /// Returns whether the tool "will" or "may" revert a change, as the verb for a warning. Returns
+    /// `None` if the change does not contradict the tool's manifests.
     pub fn reverts(&self, object: &Value, change: &Value) -> Option<&'static str> {
         let applied = object["metadata"]["annotations"][APPLIED].as_str();
         let applied = applied.filter(|_| self.tool == Tool::ArgoCd);
@@ -211,8 +214,36 @@ fn application<'i>(id: &'i str, object: &Value) -> Option<(Option<&'i str>, &'i 
     let is_same = kind.rsplit('/').next() == object["kind"].as_str()
         && metadata["name"] == name
         && metadata["namespace"].as_str().is_none_or(|own| own == namespace);
-    let parts = application.split_once('_').map(|(namespace, name)| (Some(namespace), name));
-    is_same.then_some(parts.unwrap_or((None, application)))
+    is_same.then_some(qualified(application))
+}
+
+/// Splits `team-a_shop` into the namespace and the name of an Application.
+fn qualified(application: &str) -> (Option<&str>, &str) {
+    application.split_once('_').map_or((None, application), |(namespace, name)| (Some(namespace), name))
+}
+
+/// Returns true if a label or an annotation has this value. Like Flux, ignores its case.
+fn has_flux_option(object: &Value, key: &str, value: &str) -> bool {
+    let places = ["labels", "annotations"].into_iter();
+    let mut found = places.filter_map(|place| object["metadata"][place][key].as_str());
+    found.any(|found| found.eq_ignore_ascii_case(value))
+}
+
+/// Returns when Argo CD heals an Application at the latest, as text and in seconds.
+/// By default, it waits 2 s after its first self-heal of a commit.
+/// Each further self-heal triples this backoff, up to 300 s.
+fn next_self_heal(application: &Value) -> (String, Option<u32>) {
+    let attempts = &application["status"]["operationState"]["operation"]["sync"]["autoHealAttemptsCount"];
+    let (when, backoff_s) = match attempts.as_u64().unwrap_or(0) {
+        ..=1 => ("in about 5 seconds", 0),
+        2 => ("in about 5 seconds", 6),
+        3 => ("within a minute", 18),
+        4 => ("within a minute", 54),
+        5 => ("within 3 minutes", 162),
+        _ => ("within 5 minutes", 300),
+    };
+    // Add 10 seconds for applying the manifests.
+    (format!("{when}, because self-heal is on"), Some(backoff_s + 10))
 }
 
 fn manages(application: &Value, object: &ObjectRef) -> bool {

@@ -53,6 +53,8 @@ fn the_owner_is_named_by_labels_and_annotations() {
     assert_eq!(named(&argo_cd()), expected("Argo CD (application shop)", None));
     let elsewhere = tracked("team-a_shop:apps/Deployment:shop/checkout");
     assert_eq!(named(&elsewhere), expected("Argo CD (application shop)", Some("team-a")));
+    let labelled = checkout("argocd-controller", json!({"labels": {"argocd.argoproj.io/instance": "shop"}}));
+    assert_eq!(named(&labelled), expected("Argo CD (application shop)", None));
     let kustomization = flux("kustomize", "kustomize-controller");
     assert_eq!(named(&kustomization), expected("Flux (Kustomization apps)", Some("flux-system")));
     let release = flux("helm", "helm-controller");
@@ -69,6 +71,32 @@ fn marks_that_were_copied_or_switched_off_do_not_count() {
     let mut left_alone = flux("kustomize", "kustomize-controller");
     left_alone["metadata"]["annotations"] = json!({"kustomize.toolkit.fluxcd.io/reconcile": "disabled"});
     assert_eq!(Owner::of(&left_alone), None);
+    left_alone["metadata"]["annotations"] = json!({"kustomize.toolkit.fluxcd.io/ssa": "ignore"});
+    assert_eq!(Owner::of(&left_alone), None);
+}
+
+#[test]
+fn an_object_can_turn_off_drift_detection() {
+    let mut object = flux("helm", "helm-controller");
+    object["metadata"]["labels"]["helm.toolkit.fluxcd.io/driftDetection"] = "disabled".into();
+    let warning =
+        said(&object, Some(json!({"interval": "5m", "driftDetection": {"mode": "enabled"}})), scale());
+    assert!(warning.is_some_and(|warning| warning.ends_with("at the next upgrade")));
+}
+
+#[test]
+fn petrel_waits_for_the_backoff_of_repeated_self_heals() {
+    let cases = [(1, "in about 5 seconds", 10), (2, "in about 5 seconds", 16), (9, "within 5 minutes", 310)];
+    for (attempts, when, within_s) in cases {
+        let application = json!({
+            "spec": {"syncPolicy": {"automated": {"selfHeal": true}}},
+            "status": {"operationState": {"operation": {"sync": {"autoHealAttemptsCount": attempts}}}},
+        });
+        let object = argo_cd();
+        let found = Owner::of(&object).unwrap().outlook(Some(&application), &object, &scale()).unwrap();
+        assert!(found.warning.contains(when), "{}", found.warning);
+        assert_eq!(found.within_s, Some(within_s));
+    }
 }
 
 #[test]

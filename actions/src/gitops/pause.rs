@@ -129,7 +129,8 @@ pub async fn to_pause(
         let refused = |error| format!("{owner} {would} revert this, and cannot be paused: {error}");
         cluster.patch(&found, PatchKind::Merge, &body, true).await.map_err(refused)?;
         let spec = json!({"spec": body["spec"]});
-        // An ApplicationSet would resume its Applications, unless it ignores this field.
+        // Check whether an ApplicationSet owns the Application. The ApplicationSet would revert the
+        // pause, unless it ignores differences in the paused field.
         let set = match above(&source, &found) {
             Some(set) => cluster.get(&set).await.unwrap_or_default(),
             None => Value::Null,

@@ -19,7 +19,8 @@ pub fn approved(rendered: &Release) -> Value {
     let hooks: String = rendered.hooks.iter().map(|hook| hook.manifest.as_str()).collect();
     let mut metadata = rendered.chart.metadata.clone();
     if let Some(fields) = metadata.as_object_mut() {
-        // The manifests already include those of the dependencies.
+        // Remove the chart's dependencies, because the rendered manifests already include their
+        // objects.
         fields.remove("dependencies");
     }
     json!({
@@ -38,7 +39,7 @@ pub fn approved(rendered: &Release) -> Value {
 pub fn release(chart: &Value) -> Option<Release> {
     let hooks: Vec<Hook> = serde_json::from_value(chart["hooks"].clone()).ok()?;
     let manifests = chart["manifests"].as_str()?;
-    // The hooks are at the end.
+    // The text of the manifests ends with the hooks, so cut them off.
     let end = manifests.len().checked_sub(hooks.iter().map(|hook| hook.manifest.len()).sum())?;
     Some(Release {
         chart: ChartInfo { metadata: chart["metadata"].clone(), ..ChartInfo::default() },
@@ -87,7 +88,8 @@ fn check(document: &Value) -> Result<(), String> {
     if kind.is_empty() || items.is_none() && api_version.is_empty() {
         return Err("a manifest of the release is not valid YAML, or has no apiVersion or kind".into());
     }
-    // `helm` ignores the case of these fields when it looks for hooks, and the API server does not.
+    // Refuse spellings such as `Metadata` or `Annotations`. `helm` accepts them when it looks for
+    // hooks, but the API server does not.
     let fields = [document, &document["metadata"]].into_iter().filter_map(Value::as_object).flatten();
     let is_variant = |name: &String| {
         ["metadata", "annotations"]
@@ -105,7 +107,8 @@ fn check(document: &Value) -> Result<(), String> {
     if let Some(items) = items {
         return items.iter().try_for_each(check);
     }
-    // `helm` changes Kubernetes' own kinds with strategic merge patches.
+    // Refuse patch directives in built-in kinds, because `helm` changes these kinds with strategic
+    // merge patches, which execute the directives.
     let is_custom = api_version.contains('.') && !api_version.contains(".k8s.io/");
     match directive(document).filter(|_| !is_custom) {
         Some(name) => {
@@ -124,7 +127,8 @@ pub fn check_places(release: &Release) -> Result<(), String> {
     {
         return Err("the chart has a hook among its ordinary manifests; check the names of its files".into());
     }
-    // `helm` does not check who owns the objects in the folder `crds/`.
+    // Allow only CustomResourceDefinitions in the folder `crds/`, because `helm` does not check who
+    // owns the objects there.
     let is_definition = |document: Value| {
         document["kind"] == "CustomResourceDefinition" && document["apiVersion"] == "apiextensions.k8s.io/v1"
     };
@@ -137,9 +141,8 @@ pub fn check_places(release: &Release) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the documents that `helm uninstall` deletes, from manifests that [`manifests`] has
-/// written. `helm` reads the annotation `helm.sh/resource-policy` only on a whole document, not on
-/// the items of a list.
+/// Returns the documents that `helm uninstall` deletes: all without the resource policy `keep`.
+/// Like `helm`, ignores the policy on the items of a list. The input must come from [`manifests`].
 pub fn removed_by_uninstall(manifests: &str) -> String {
     let is_removed =
         |document: &Value| document["metadata"]["annotations"]["helm.sh/resource-policy"] != "keep";
@@ -184,7 +187,7 @@ pub fn exact(value: &Value) -> String {
             c => text.push(c),
         }
     }
-    // `helm` removes these words from everything that a template prints.
+    // Escape `<no value>`, because `helm` removes it from everything that a template prints.
     text.replace("<no value>", r"\u003cno value>")
 }
 

@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 const AT_ONCE: usize = 8;
 
 /// Returns the number of objects in a release, and the problems of those that are not healthy.
-/// Leaves out objects for which `may_read` is false.
-/// Everybody who may write Secrets can write a release that contains objects of other people.
+/// Leaves out objects for which `may_read` is false, because anybody who may write Secrets can
+/// forge a release that lists other people's objects.
 pub async fn health(
     cluster: &Cluster,
     namespace: &str,

@@ -21,12 +21,12 @@ const MAX_BODY_BYTES: usize = 3 << 20;
 const LARGEST_HISTORY: usize = 64 << 20;
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// Decides by method, path and body whether `helm` may make a call now.
-/// If not, `helm` gets the returned status.
+/// A callback that decides whether `helm` may make a call, given its method, path and body. The
+/// error is the HTTP status that `helm` gets.
 pub type May<'a> = &'a (dyn Fn(&Method, &str, &[u8]) -> Result<(), StatusCode> + Sync);
 
-/// Decides whether `helm` may use a revision of a release.
-/// Everybody who may write Secrets can replace its content at any time.
+/// A callback that decides whether `helm` may use a revision of a release. Revisions are stored in
+/// Secrets, so anybody who may write Secrets can forge one at any time.
 pub type Knows<'a> = &'a (dyn Fn(&Release) -> bool + Sync);
 
 pub struct ApiProxy {

@@ -197,8 +197,8 @@ fn decode(secret: &Value) -> Option<Release> {
     hooks.iter().chain([&names]).flat_map(FieldNames::keys).all(is_plain).then_some(release)
 }
 
-/// Returns true if `knows` accepts each revision in a response of the API server.
-/// The response is a Secret or a list of Secrets.
+/// Returns true if the callback `knows` accepts every Helm revision in a response of the API
+/// server. The response is a Secret or a list of Secrets.
 pub(super) fn are_known(response: &[u8], knows: &dyn Fn(&Release) -> bool) -> bool {
     let Ok(response) = serde_json::from_slice::<Value>(response) else { return false };
     let is_known = |secret: &Value| decode(secret).is_some_and(|release| knows(&release));
@@ -231,7 +231,8 @@ impl Release {
     /// Ignores what Helm itself changes later, such as the status.
     pub fn digest(&self) -> String {
         let hook = |Hook { manifest, events, delete_policies }: &Hook| {
-            // Helm adds the default policy when it runs a hook.
+            // Leave the default deletion policy out of the digest, because Helm adds it when it
+            // runs a hook.
             let others: Vec<&String> = delete_policies.iter().filter(|policy| *policy != REPLACES).collect();
             json!([manifest, events, others])
         };
@@ -254,9 +255,8 @@ impl Release {
         Secrets::of([&self.config]).hide(text)
     }
 
-    /// Returns true if this revision is the result of the step that `key` identifies.
-    /// A rollback reuses an earlier chart, which lacks the key.
-    /// So for a rollback, this checks the description of the revision.
+    /// Returns true if the step with this `key` created this revision. A rollback stores no key, so
+    /// Petrel recognises it by the revision's description.
     pub fn is_result_of(&self, command: &[String], key: &str) -> bool {
         match command {
             [command, to, ..] if command == "rollback" => {
@@ -288,7 +288,7 @@ pub async fn objects(
         let (api_version, kind) = (text(&document, "/apiVersion"), text(&document, "/kind"));
         let namespaced = match cluster.kind_in(&api_version, &kind).await {
             Ok(served) => served.namespaced,
-            // The cluster may not know the kind yet, because the release itself can define it.
+            // Assume that an unknown kind has namespaces. The release itself may define the kind.
             Err(ClusterError::NotFound { .. }) => true,
             Err(error) => return Err(error),
         };

@@ -42,7 +42,8 @@ const TURN_WITHIN: Duration = Duration::from_secs(3);
 const RENDER_WITHIN: Duration = Duration::from_secs(6);
 /// Limits how many charts this process renders at the same time, because each needs memory.
 static RENDERERS: Semaphore = Semaphore::const_new(3);
-/// Limits each person to one chart at a time. A chart can contain endless loops.
+/// Lets each person render only one chart at a time, so that one person's endless templates cannot
+/// block everybody else.
 static PEOPLE: Mutex<BTreeMap<Person, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
 /// Maximum time for a change of a release. `helm` waits up to 5 minutes for each hook.
 const CHANGE_WITHIN: Duration = Duration::from_secs(15 * 60);
@@ -54,13 +55,13 @@ pub struct Rendered {
     pub release: Release,
     /// The parts of the chart that the plan stores.
     pub chart: Value,
-    /// How many objects `helm` tried to read, and Petrel hid from it.
-    /// `helm` looks for each new object, and for objects that the chart names with `lookup`.
+    /// How many cluster objects `helm` tried to read while rendering: one for each new object, and
+    /// one for each `lookup` in the chart. Petrel hid these objects from `helm`.
     pub reads: usize,
 }
 
-/// Waits until this person may call [`render`] or [`normalized`], and keeps others waiting until
-/// the result is dropped. Returns `None` if that takes too long.
+/// Waits for a person's turn to call [`render`] or [`normalized`]. The turn lasts until the result
+/// is dropped. Returns `None` after a timeout.
 pub async fn turn(person: &Person) -> Option<impl Sized> {
     let one = || Arc::new(Semaphore::new(1));
     let own = PEOPLE
@@ -74,9 +75,8 @@ pub async fn turn(person: &Person) -> Option<impl Sized> {
     timeout(TURN_WITHIN, turn).await.ok()
 }
 
-/// Renders a chart without changing anything. `command` is `install` or `upgrade`, with options.
-/// `values` is YAML. The chart sees no objects of the cluster, unless its source allows that.
-/// `knows` decides about each revision that `helm` reads.
+/// Renders a chart without changing anything. The chart sees cluster objects only if its source
+/// allows that. `command` is `install` or `upgrade`, with options. `values` is YAML.
 pub async fn render(
     cluster: &Cluster,
     release: &ObjectRef,
@@ -118,9 +118,8 @@ pub async fn render(
     Ok(Rendered { chart: approved(&release), reads: reads.into_inner(), release })
 }
 
-/// Returns the release with manifests that every parser reads in the same way.
-/// `helm` parses them first.
-/// In malicious YAML, Petrel's parser could see other objects than `helm`.
+/// Rewrites the manifests of a release so that every parser reads them in the same way. Otherwise
+/// malicious YAML could show Petrel different objects than `helm`.
 pub async fn normalized(cluster: &Cluster, mut release: Release) -> Result<Release, String> {
     // Add the default deletion policy, like Helm when it runs a hook.
     for hook in release.hooks.iter_mut().filter(|hook| hook.delete_policies.is_empty()) {
@@ -181,9 +180,8 @@ async fn check_values(cluster: &Cluster, rendered: &Release) -> Result<(), Strin
     render_offline(cluster, &chart, &[], &rendered.config.to_string()).await.map(drop)
 }
 
-/// Changes a release. `chart` comes from a plan. It is null for commands without a chart.
-/// `key` identifies the step. `may` decides about each call to the API server.
-/// `knows` decides about each revision that `helm` reads.
+/// Runs a `helm` command that changes a release. `chart` is the approved chart from the plan, or
+/// null if the command needs none. `key` identifies the step.
 pub async fn change(
     cluster: &Cluster,
     may: May<'_>,
@@ -232,7 +230,7 @@ fn is_history(path: &str, release: &ObjectRef) -> bool {
     let ObjectRef { namespace, name, .. } = release;
     let namespace = namespace.as_deref().unwrap_or_default();
     let list = format!("/api/v1/namespaces/{namespace}/secrets?labelSelector=name%3D{name}%2Cowner%3Dhelm");
-    // After a failed upgrade, `helm` looks for the last deployed revision.
+    // Also accept the filter `status=deployed`, which `helm` uses after a failed upgrade.
     matches!(path.strip_prefix(&list), Some("" | "%2Cstatus%3Ddeployed"))
 }
 
@@ -266,7 +264,7 @@ async fn run(
         .args(arguments)
         .env_clear()
         .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
-        // Helm can neither read settings nor write caches in this folder.
+        // Use `/proc` as the home folder, so that Helm finds no settings and cannot write caches.
         .env("HOME", "/proc")
         .env("KUBECONFIG", "/dev/null")
         .env("HELM_KUBEAPISERVER", proxy.address().map_err(failed)?)

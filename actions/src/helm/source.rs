@@ -225,7 +225,8 @@ impl RegistryClient {
             let challenge = response.headers().get(WWW_AUTHENTICATE).and_then(|value| value.to_str().ok());
             if response.status() == StatusCode::UNAUTHORIZED
                 && self.token.is_none()
-                // The target of a redirect must not choose who gets the login.
+                // Ignore a challenge that follows a redirect to another host. That host could
+                // otherwise choose where Petrel sends the credentials.
                 && Url::parse(url).is_ok_and(|asked| asked.origin() == response.url().origin())
                 && let Some(challenge) = challenge.and_then(|text| text.strip_prefix("Bearer "))
             {
@@ -251,7 +252,7 @@ impl RegistryClient {
         let realm = fields.iter().find(|(name, _)| *name == "realm").map(|(_, realm)| *realm);
         let query = fields.iter().filter(|(name, _)| matches!(*name, "service" | "scope"));
         let url = Url::parse_with_params(realm.unwrap_or_default(), query);
-        let url = url.map_err(|_| "its source demands an unknown kind of sign-in")?;
+        let url = url.map_err(|_| "its source requires a sign-in method that Petrel does not support")?;
         if registry.scheme() == "https" && url.scheme() != "https" {
             return Err("its source demands a sign-in without HTTPS".into());
         }
@@ -274,7 +275,8 @@ fn is_local(host: &str) -> bool {
 
 /// Returns the address of a chart, and true if the chart is inside the repository.
 fn address(repository: &str, path: &str) -> Option<(Url, bool)> {
-    // Without the slash, `https://charts.example.org.evil.example` would be inside, too.
+    // Append a slash to the repository. Otherwise `https://charts.example.org.evil.example` would
+    // count as inside `https://charts.example.org`.
     let repository = Url::parse(&format!("{repository}/")).ok()?;
     let address = repository.join(path).ok()?;
     let is_inside = address.as_str().starts_with(repository.as_str());
@@ -296,8 +298,9 @@ struct Version {
 }
 
 fn secret(text: &str) -> Result<HeaderValue, String> {
-    let mut header =
-        HeaderValue::try_from(text).map_err(|_| "the password has unusual characters".to_string())?;
+    let mut header = HeaderValue::try_from(text).map_err(|_| {
+        "the token from its source contains characters that are not allowed in a header".to_string()
+    })?;
     header.set_sensitive(true);
     Ok(header)
 }
@@ -305,7 +308,11 @@ fn secret(text: &str) -> Result<HeaderValue, String> {
 /// Fails if an archive does not have this SHA-256. An empty `digest` matches every archive.
 fn check(archive: Vec<u8>, digest: &str) -> Result<Vec<u8>, String> {
     let is_right = digest.is_empty() || hex::encode(Sha256::digest(&archive)) == digest.to_ascii_lowercase();
-    if is_right { Ok(archive) } else { Err("it differs from the digest that its source names".into()) }
+    if is_right {
+        Ok(archive)
+    } else {
+        Err("the download does not match the checksum that its source lists".into())
+    }
 }
 
 #[cfg(test)]

@@ -33,16 +33,17 @@ fn without_values(error: String) -> String {
     format!("the values are not valid YAML{place}; put texts with special characters in quotes")
 }
 
-/// Returns false if the values of `revision` contain a template that `helm` could pass to a chart
-/// with read access to the cluster. `before` is the installed revision.
+/// Returns true if the values of a revision cannot read the cluster through template syntax (`{{`).
+/// Revisions that were superseded before the installed revision `before` are harmless, because
+/// `helm` does not render them.
 pub fn is_harmless(chart: &HelmChart, before: &Release, revision: &Release) -> bool {
     let is_unused = revision.version < before.version && revision.info.status == "superseded";
     !chart.may_look_up || is_unused || !exact(&revision.config).contains("{{")
 }
 
-/// Fails if the requester's own templates could read stored secret values, or the cluster.
-/// Returns the names of the stored secrets that the chart gets.
-/// `set` are the options `--set` for `helm`, and `values` comes from [`unambiguous`].
+/// Checks that templates written by the requester can read neither the cluster nor the release's
+/// stored secrets. Returns the names of the stored secrets that the chart gets. `values` must come
+/// from [`unambiguous`].
 pub async fn protect_secrets(
     cluster: &Cluster,
     chart: &HelmChart,
@@ -55,7 +56,8 @@ pub async fn protect_secrets(
         return Ok(Vec::new());
     }
     let given = given_values(cluster, set, values).await?;
-    // Many charts execute values as templates, with the function `tpl`.
+    // Refuse template syntax in values, because many charts execute values as templates, with the
+    // function `tpl`.
     if chart.may_look_up && exact(&given).contains("{{") {
         return Err("values cannot contain {{, because this chart may read Secrets of the cluster".into());
     }
@@ -118,7 +120,7 @@ fn kept_secrets(stored: &Value, shown: &Value, given: &Value) -> Vec<String> {
     for (name, value) in stored.as_object().into_iter().flatten() {
         match given.get(name) {
             _ if shown[name] == *value => {}
-            // Helm merges objects, and replaces everything else.
+            // A given value replaces the stored one, unless both are objects, which Helm merges.
             Some(inner) if !value.is_object() || !inner.is_object() => {}
             inner if value.is_object() => {
                 let below = kept_secrets(value, &shown[name], inner.unwrap_or(&Value::Null));

@@ -111,8 +111,8 @@ impl HostConfig {
         self.nodes.split(',').any(|pattern| glob::matches(pattern, node))
     }
 
-    /// Returns true if this `[[cluster.host]]` contains the exact name of a machine.
-    /// The machine then need not be a node of the cluster.
+    /// Returns true if this `[[cluster.host]]` lists a machine by its exact name. Such a machine
+    /// can be outside of the cluster.
     pub(super) fn lists(&self, machine: &str) -> bool {
         self.pod.is_none() && self.nodes.split(',').any(|name| name == machine)
     }

@@ -125,7 +125,8 @@ impl Temporary {
                     if state["running"].is_object() {
                         return Ok(ObjectRef::of(pod));
                     }
-                    // During a normal start, the pod has neither of these messages.
+                    // A message on the container or the pod indicates a problem. A normal start
+                    // produces none.
                     state["waiting"]["message"]
                         .as_str()
                         .or(pod["status"]["message"].as_str())

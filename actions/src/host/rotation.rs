@@ -24,10 +24,9 @@ pub const CHECK: &str = r#"for f; do
   [ "$(head -c 4096 -- "./$f" | LC_ALL=C tr -cd '\000-\010' | wc -c)" -eq 0 ] || printf '%s\n' "$f"
 done"#;
 
-/// Compresses or deletes log files.
-/// The arguments are a timestamp, and then the action, inode and name of each file.
-/// The script can run twice. It skips files that are gone, were replaced, or have an archive.
-/// If it was interrupted after writing an archive, the log can still contain the archived lines.
+/// A script that compresses or deletes log files. Its arguments are a timestamp, and then the
+/// action, inode and name of each file. It is safe to repeat, because it skips files that are gone,
+/// replaced or already archived. After an interruption, a log can still contain archived lines.
 pub const ROTATE: &str = r#"stamp=$1; shift; rc=0
 while [ $# -ge 3 ]; do
   act=$1; inode=$2; f=./$3; to="./$3.$stamp.gz"; shift 3

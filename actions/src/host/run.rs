@@ -40,8 +40,8 @@ pub fn log_folders<'a>(cluster: &'a Cluster, node: &str) -> Result<&'a [String],
     host(cluster, node).map(|host| &host.log_folders[..])
 }
 
-/// Runs a program on the machine of a node, without root privileges. No argument can become code.
-/// `step` identifies the runner's step, if the program changes something.
+/// Runs a program on the machine of a node, without root privileges. No shell interprets the
+/// arguments. Pass the runner's `step` if the program changes something.
 #[tracing::instrument(
     level = "debug", name = "run on host", skip_all, fields(otel.kind = "client", k8s.cluster.name = cluster.name())
 )]

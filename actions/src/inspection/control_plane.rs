@@ -69,7 +69,8 @@ pub(super) fn etcd(facts: &ClusterFacts) -> Vec<Finding> {
             found.push(ETCD_FULL.at(object, format!("{:.0} % of its space is used", share * 100.0)));
         }
     }
-    // The CronJob of the runbook is called `etcd-snapshot`. Other tools use similar names.
+    // Count every CronJob with `etcd` in its name as a backup. Petrel's runbook creates
+    // `etcd-snapshot`, and other tools use similar names.
     let saved = facts.all("CronJob").filter(|job| text(job, "/metadata/name").contains("etcd"));
     let newest =
         saved.filter_map(|job| job["status"]["lastSuccessfulTime"].as_str()?.parse::<Timestamp>().ok()).max();

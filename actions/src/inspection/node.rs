@@ -55,9 +55,9 @@ pub(super) fn nodes(facts: &ClusterFacts) -> Vec<Finding> {
     found
 }
 
-/// Returns true if a node condition reports a problem.
-/// Most conditions name a fault, such as `DiskPressure`, so `True` is bad.
-/// For the others, such as `EtcdIsVoter`, `False` is bad.
+/// Returns true if a node condition reports a problem. `True` is bad for conditions that name a
+/// fault, such as `DiskPressure`. `False` is bad for conditions that name a healthy state, such as
+/// `EtcdIsVoter`.
 fn is_problem(condition: &Value) -> bool {
     let name = condition["type"].as_str().unwrap_or_default();
     let is_wanted = name == "EtcdIsVoter" || ["Ready", "Healthy"].iter().any(|end| name.ends_with(end));

@@ -109,8 +109,8 @@ fn selects(service: &Value, labels: &Value) -> bool {
         .is_some_and(|all| !all.is_empty() && all.iter().all(|(name, value)| labels[name.as_str()] == *value))
 }
 
-/// Returns one finding per workload with a faulty container.
-/// `fault` gets the pod and the container, and returns the problem.
+/// Returns one finding per workload with a faulty container. The callback `fault` gets a pod spec
+/// and a container, and returns the container's problem.
 fn containers<'a>(
     workloads: impl Iterator<Item = (&'a Value, &'a Value)>,
     advice: &'static Advice,
@@ -129,7 +129,8 @@ pub(super) fn limits(facts: &ClusterFacts) -> Vec<Finding> {
     containers(workloads(facts), &NO_LIMITS, |pod, container| {
         let wanted = [("requests", "cpu"), ("requests", "memory"), ("limits", "memory")];
         let is_missing = |(what, of): &(&str, &str)| {
-            // Kubernetes copies a limit to a missing request.
+            // A limit also counts as a request, because Kubernetes uses the limit if the request is
+            // missing.
             let has = |what: &str| [pod, container].iter().any(|one| !one["resources"][what][*of].is_null());
             !has(what) && !has("limits")
         };

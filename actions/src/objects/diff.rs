@@ -69,8 +69,8 @@ fn without_gaps(diff: &str) -> String {
     GAP.replace_all(diff, count).into_owned()
 }
 
-/// Compares two objects as YAML. A changed secret appears as a changed line.
-/// `all` is the text of both objects.
+/// Compares two objects as YAML. Secrets are hidden, but a changed secret appears as a changed
+/// line. `all` is the text of both objects, which the placeholders for secrets must not occur in.
 fn compare(before: Option<&Value>, after: Option<&Value>, copies: &Secrets, all: &str) -> String {
     let is_unused = |mark: &String| !all.contains(mark);
     let mark = (0..).map(|number| format!("(hidden {number}.")).find(is_unused).unwrap_or_default();
@@ -107,8 +107,8 @@ fn compare(before: Option<&Value>, after: Option<&Value>, copies: &Secrets, all:
     shown.collect()
 }
 
-/// Appends each secret of an object to `secrets`. Returns the object with a mark in place of each
-/// secret. The mark contains the secret's index in `secrets`.
+/// Returns the object with each secret replaced by a numbered placeholder. Appends the secrets to
+/// `secrets`, where the number is their index.
 fn marked(object: &Value, copies: &Secrets, mark: &str, secrets: &mut Vec<String>) -> Value {
     let mut object = object.clone();
     let mut numbered = |secret: &str| {
@@ -120,8 +120,9 @@ fn marked(object: &Value, copies: &Secrets, mark: &str, secrets: &mut Vec<String
             *text = numbered(text);
         }
     });
-    // Hide other copies of secrets last. Otherwise a requester could choose `password` as a secret,
-    // which would hide that field name and so reveal the field's value.
+    // Mask secrets by their field names first, and hide their copies afterwards. Otherwise a
+    // requester could declare the word `password` secret, which would hide that field name and
+    // leave its value unmasked.
     mask(&mut object, &mut numbered);
     free_texts(&mut object, &mut |text| {
         let hide = |(label, part): (Option<&str>, &str)| {
@@ -133,8 +134,8 @@ fn marked(object: &Value, copies: &Secrets, mark: &str, secrets: &mut Vec<String
     object
 }
 
-/// Hides the unchanged values of `after` that are hidden in `before`. Otherwise a requester could
-/// reveal a secret by changing its name. `old` and `new` are the two objects with marks.
+/// Keeps a value hidden after a change if it was hidden before. Otherwise a requester could reveal
+/// a secret by renaming it. `old` and `new` are the masked forms of `before` and `after`.
 fn keep_hidden(before: &Value, old: &Value, after: &Value, new: &mut Value) {
     match (before, after, new) {
         _ if before == old => {}
@@ -157,9 +158,8 @@ fn keep_hidden(before: &Value, old: &Value, after: &Value, new: &mut Value) {
     }
 }
 
-/// Returns the positions to which the item `old` may have moved in a list: those of items that
-/// share a visible value with `old`. Ignores values that several items have, so that one dry run
-/// can test only a few guesses of a secret.
+/// Finds the positions to which the list item `old` may have moved. Matches items by a visible
+/// value that is unique in the list, so that one dry run can test only a few guesses of a secret.
 fn partners<'a>(old: &'a Value, items: &'a [Value]) -> impl Iterator<Item = usize> + 'a {
     let keys =
         old.as_object().into_iter().flatten().filter(|(_, value)| value.is_string() || value.is_number());
@@ -177,7 +177,7 @@ struct MaskedLines {
 }
 
 impl MaskedLines {
-    /// Takes the result of [`marked`].
+    /// Splits an object that [`marked`] has returned into lines of YAML and their secrets.
     fn of(object: Option<&Value>, mark: &str, all: &[String]) -> MaskedLines {
         let mut lines = MaskedLines { texts: Vec::new(), secrets: Vec::new() };
         let Some(object) = object else { return lines };
@@ -190,8 +190,8 @@ impl MaskedLines {
         lines
     }
 
-    /// Returns the YAML with a mark instead of each secret. `label` gets the number of the line,
-    /// and the number of the secret in the line.
+    /// Returns the YAML with a placeholder for each secret. The callback `label` names the
+    /// placeholder, given the line number and the secret's index in that line.
     fn write(&self, mark: &str, label: impl Fn(usize, usize) -> String) -> String {
         let mut yaml = String::new();
         for (line, texts) in self.texts.iter().enumerate() {
@@ -206,8 +206,8 @@ impl MaskedLines {
     }
 }
 
-/// Splits a text at marks such as `(hidden 0.12)`, whose label is `12`.
-/// Returns each part with the label before it. The first part has no label.
+/// Splits a text at placeholders for secrets, such as `(hidden 0.12)` with the label `12`. Returns
+/// each part with the label that precedes it, if there is one.
 fn marked_parts<'a>(text: &'a str, mark: &'a str) -> impl Iterator<Item = (Option<&'a str>, &'a str)> {
     text.split(mark).enumerate().map(|(at, part)| match part.split_once(')').filter(|_| at > 0) {
         Some((label, rest)) => (Some(label), rest),
@@ -396,7 +396,7 @@ mod tests {
         let map = |text: String| json!({"kind": "ConfigMap", "data": {"a": text}});
         let shown = diff(&map(pins("1\n")), &map(pins("2\n")), true);
         assert_eq!(shown.matches("(hidden, changed)").count(), 100_000);
-        // In quadratic time, this would take minutes.
+        // If the diff needed quadratic time, this test would take minutes.
         assert!(began.elapsed().as_secs() < 30);
     }
 }

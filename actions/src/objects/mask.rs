@@ -2,7 +2,7 @@
 
 use crate::secret::{
     CommandParser, HIDDEN, ends_in_secret, find, is_no_secret, is_program, is_secret_below, is_secret_field,
-    is_secret_name, replace, secret_parts,
+    is_secret_name, is_secret_option, replace, secret_parts,
 };
 use serde_json::{Map, Value};
 
@@ -18,9 +18,8 @@ pub fn mask_object(value: &mut Value) {
     mask(value, &mut |_| HIDDEN.into());
 }
 
-/// Copies unchanged fields of `object` into `patch` if they mark a value of the patch as secret.
-/// An example is the `name` next to a `value`.
-/// People see the patch without the object, so the patch alone must show what to hide.
+/// Copies the fields that identify a patched value as a secret, such as the `name` next to a
+/// `value`, from `object` into `patch`. Petrel later masks the patch without seeing the object.
 pub fn keep_secret_names(patch: &mut Map<String, Value>, object: &Map<String, Value>) {
     let changed: Vec<String> = patch.keys().cloned().collect();
     let shown = |fields: &Map<String, Value>| -> Vec<Value> {
@@ -59,8 +58,9 @@ pub fn mask(value: &mut Value, hidden: Hidden<'_>) {
                 || is_secret(fields.get("object").and_then(|object| object.get("kind")));
             // Check the name of an environment variable or HTTP header.
             let field = |name: &str| fields.get(name).and_then(Value::as_str);
-            let has_secret_name =
-                field("name").is_some_and(is_secret_name) || field("key").is_some_and(is_secret_field);
+            let has_secret_name = field("name")
+                .is_some_and(|name| is_secret_name(name) || is_short_name(name))
+                || field("key").is_some_and(is_secret_field);
             // Check the path of a JSON patch operation, because the field name is only there.
             let path = field("path").filter(|_| fields.contains_key("op"));
             let has_secret_name = has_secret_name || path.is_some_and(is_secret_path);
@@ -75,6 +75,10 @@ pub fn mask(value: &mut Value, hidden: Hidden<'_>) {
                 match key.as_str() {
                     // Image references contain no secrets, and approvers must see them.
                     "image" if field.is_string() => {}
+                    // NGINX routes traffic with `action: {pass: upstream}`, which is no password.
+                    "action" if field["pass"].is_string() && field.as_object().map(Map::len) == Some(1) => {
+                        mask(&mut field["pass"], hidden);
+                    }
                     "value" if has_secret_name => hide_texts(field, &mut |text| named(text, hidden)),
                     "data" | "stringData" if is_secret => hide_texts(field, hidden),
                     "body" if is_secret => {
@@ -87,13 +91,21 @@ pub fn mask(value: &mut Value, hidden: Hidden<'_>) {
                             .for_each(|value| hide_texts(value, hidden));
                         mask(field, hidden);
                     }
-                    name if is_secret_field(name) || name == "auth" => mask_below(name, field, hidden),
+                    name if is_secret_field(name) || is_short_name(name) || name == "auth" => {
+                        mask_below(name, field, hidden);
+                    }
                     _ => mask(field, hidden),
                 }
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
+}
+
+/// Returns true for names that mean a password in objects, but often something else in text.
+/// `PWD` in capitals is the folder of a shell.
+fn is_short_name(name: &str) -> bool {
+    name.eq_ignore_ascii_case("pass") || name == "pwd"
 }
 
 /// Hides the value of a field with a secret name. Objects such as `secretKeyRef` only refer to a
@@ -103,7 +115,7 @@ fn mask_below(name: &str, value: &mut Value, hidden: Hidden<'_>) {
         Value::Number(number) if ends_in_secret(name) && !is_count(name) => {
             *value = hidden(&number.to_string()).into();
         }
-        // An item of `tokens` is a token.
+        // Mask list items under the singular name: an item of `tokens` counts as a `token`.
         Value::Array(items) => {
             items.iter_mut().for_each(|item| mask_below(name.trim_end_matches('s'), item, hidden));
         }
@@ -125,9 +137,9 @@ fn is_count(name: &str) -> bool {
     name.to_ascii_lowercase().ends_with("tokens")
 }
 
-/// Returns true if a JSON patch operation with this path may set a secret.
-/// For `/env/1/value` this is always true, because the variable's name is in another field.
-/// The diffs of runbooks have the name in the path: `/env/DB_PASSWORD/value`.
+/// Returns true if a JSON patch operation with this path may set a secret, as with
+/// `/env/DB_PASSWORD/value`. A path such as `/env/1/value` always counts, because it does not show
+/// the variable's name.
 fn is_secret_path(path: &str) -> bool {
     let mut parts = path.rsplit('/');
     let name = parts.next().unwrap_or_default();
@@ -159,8 +171,8 @@ fn named(value: &str, hidden: Hidden<'_>) -> String {
 #[derive(Default)]
 struct ListMasker {
     command: CommandParser,
-    /// True if the previous word was an option such as `--token`, whose value comes next.
-    is_value: bool,
+    /// The previous word, if it was an option such as `--token`, whose value comes next.
+    option: Option<String>,
 }
 
 impl ListMasker {
@@ -176,7 +188,7 @@ impl ListMasker {
                 true => hidden(&format!("exec {secret}")),
                 false => hidden(secret),
             };
-            match self.command.password_in(word).or_else(|| secret_in(word, &mut self.is_value)) {
+            match self.command.password_in(word).or_else(|| secret_in(word, &mut self.option)) {
                 Some(at) => *word = format!("{}{}", &word[..at], named(&word[at..], hidden)),
                 None => mask_text(word, hidden),
             }
@@ -186,13 +198,16 @@ impl ListMasker {
 
 /// Returns the position of a secret in a word of a command.
 /// The secret can follow `--token=`, or it can be the word after `--token`.
-fn secret_in(word: &str, is_value: &mut bool) -> Option<usize> {
+fn secret_in(word: &str, option: &mut Option<String>) -> Option<usize> {
     let (name, value) = word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));
     let is_flag = name.starts_with("--") || name.len() == 2 && name.starts_with('-');
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     let is_secret = is_plain && is_secret_name(name);
-    if std::mem::replace(is_value, is_flag && is_secret && value.is_none()) && !is_flag && !is_no_secret(word)
-    {
+    let precedes_secret = is_plain && value.is_none() && is_secret_option(name);
+    let previous = std::mem::replace(option, precedes_secret.then(|| word.to_string()));
+    // After an option with a single dash, each word with a dash is an option: `-no-auth -port=80`.
+    let is_value = previous.is_some_and(|option| option.starts_with("--") || !word.starts_with('-'));
+    if is_value && !is_flag && !is_no_secret(word) {
         return Some(0);
     }
     // People must see the other commands of a script such as `TOKEN=abc; serve`.
@@ -345,6 +360,10 @@ mod tests {
             "secret": {"data": {"a": {"b": "hunter2"}}, "secretName": "db"},
             "image": {"tag": "1.5", "password": "hunter2"},
             "settings": [{"key": "db.password", "value": "hunter2"}],
+            "smtp": {"user": "ann", "pass": "hunter2"},
+            "env": [{"name": "PASS", "value": "hunter2"}, {"name": "PWD", "value": "/app"}],
+            "args": ["-db-password", "hunter2", "-no-auth", "-port", "80"],
+            "routes": [{"path": "/tea", "action": {"pass": "tea"}}],
             "imagePullSecrets": [{"name": "registry"}],
             "secretKeyRef": {"key": "a", "name": "db"},
         });

@@ -10,6 +10,7 @@ mod revisions;
 mod secrets;
 mod selector;
 mod target;
+mod trouble;
 
 pub(crate) use mask::keep_secret_names;
 pub use mask::masked;
@@ -32,3 +33,4 @@ pub(crate) use redact::redact;
 pub(crate) use revisions::{PodRevision, canonical, revision_number, revisions};
 pub(crate) use secrets::Secrets;
 pub(crate) use selector::{Requirement, Selector};
+pub(crate) use trouble::{container_statuses, in_trouble, trouble};

@@ -16,8 +16,8 @@ const MAX_REVISIONS: u32 = 500;
 #[derive(Clone)]
 pub struct PodRevision {
     pub number: u64,
-    /// A revision gets a new number when its workload returns to it. These are its earlier numbers,
-    /// oldest first. Kubernetes records them only for Deployments.
+    /// The earlier numbers of this revision, oldest first. A revision gets a new number when its
+    /// workload returns to it. Kubernetes records the earlier numbers only for Deployments.
     pub earlier: Vec<u64>,
     pub template: Value,
     /// The annotation `kubernetes.io/change-cause`, or an empty text.

@@ -12,8 +12,8 @@ use uuid::Uuid;
 
 /// Minimum length of a copy in bytes. Shorter secrets are often parts of other words.
 const MIN_SECRET_BYTES: usize = 6;
-/// Maximum number of partly hidden copies from a request that are examined in one text.
-/// A requester can create very many.
+/// Maximum number of partly hidden secrets that Petrel examines in one text. The limit keeps a
+/// requester from causing unbounded work.
 const MAX_EXAMINED: usize = 20;
 
 /// Fields of Kubernetes' own kinds that can contain any text.
@@ -34,11 +34,11 @@ impl Secrets {
         Secrets { patterns: values.into_iter().map(pattern).collect() }
     }
 
-    /// Hides all copies of the secrets in a text, and everything that [`redact`] hides.
-    /// Do not redact the text first, because that can cut a copy.
+    /// Hides these secrets in a text, and everything that [`redact`] hides. Pass the original text,
+    /// because a secret that is already partly hidden is no longer recognised.
     pub fn hide(&self, text: &str) -> String {
         let mut text = text.to_string();
-        // Hiding one copy can change where the masks cut the next one.
+        // Repeat, because hiding one copy of a secret can leave another copy only partly hidden.
         for _ in 0..MAX_EXAMINED {
             let cut = self.cut_in(&text);
             if cut.is_empty() {
@@ -54,8 +54,8 @@ impl Secrets {
         replace(text, &self.patterns, hidden)
     }
 
-    /// Returns true if the usual masks hide only a part of a copy in this text. The mask for URLs,
-    /// for example, ends at an `@` in the password.
+    /// Returns true if the standard masking would hide only a part of one of these secrets in the
+    /// text. For example, the mask for URLs ends at an `@` in the password.
     pub(super) fn are_cut_in(&self, text: &str) -> bool {
         !self.cut_in(text).is_empty()
     }
@@ -65,15 +65,16 @@ impl Secrets {
         if !self.patterns.iter().any(|one| one.is_match(text)) {
             return Vec::new();
         }
-        // Removing a terminal sequence can also remove the first letter of a copy.
+        // Remove terminal control sequences first, as `redact` does. This can also remove the first
+        // letter of a secret.
         let (shown, hidden) = split_by_masks(&without_control(text));
         let is_cut = |copy: &&str| {
             let whole = hidden.iter().chain([&shown]).map(|part| part.matches(*copy).count());
             whole.sum::<usize>() < text.matches(*copy).count()
         };
-        // A requester could guess another secret letter by letter, with values such as `//app:a`.
-        // So a copy from a request counts only if the usual masks would hide exactly that part of
-        // the text.
+        // Accept a secret from a request only if the standard masking would hide exactly that part
+        // of the text. Otherwise a requester could guess another secret letter by letter, with
+        // values such as `//app:a`.
         let takes_a_place = |copy: &&str| {
             let word = Uuid::new_v4().simple().to_string();
             split_by_masks(&text.replace(*copy, &word)).1.contains(&word)
@@ -138,10 +139,11 @@ fn pattern(values: &Value) -> Regex {
     let mut texts = Vec::new();
     mask(&mut values.clone(), &mut |secret| {
         texts.extend(secret.lines().map(|line| line.trim().to_string()));
-        // Errors quote a text with escapes.
+        // Also match the secret with JSON escapes, because error messages quote texts in that form.
         texts.push(Value::from(secret).to_string().trim_matches('"').into());
         texts.push(BASE64_STANDARD.encode(secret));
-        // Helm prints the number 86753091 as `8.6753091e+07`.
+        // Also match numbers in scientific notation, because Helm prints 86753091 as
+        // `8.6753091e+07`.
         if let Ok(number) = secret.parse::<f64>()
             && let Some((digits, _)) = format!("{number:e}").split_once('e')
         {
@@ -153,16 +155,17 @@ fn pattern(values: &Value) -> Regex {
     if texts.is_empty() {
         return Regex::new(r"[^\s\S]").expect("a pattern that matches nothing");
     }
-    // Prefer the longest, because one secret can begin with another.
+    // Try the longest secrets first, because one secret can begin with another.
     texts.sort_by_key(|text| Reverse(text.len()));
     let escaped: Vec<String> = texts.iter().map(|text| regex::escape(text)).collect();
     // Hide the rest of the word too, because a new password is often the old one plus a suffix.
     let pattern = Regex::new(&format!("(?:{})[A-Za-z0-9_-]*", escaped.join("|")));
-    // If there are too many secrets for a pattern, each text counts as secret.
+    // If the secrets do not fit into one regular expression, treat all text as secret.
     pattern.unwrap_or_else(|_| Regex::new("(?s).+").expect("a pattern that matches everything"))
 }
 
-/// Replaces the matches of the first pattern, and those of the other patterns between them.
+/// Replaces the matches of the first pattern. Applies the remaining patterns only to the text
+/// between those matches.
 fn replace(text: &str, patterns: &[Regex], hidden: Hidden<'_>) -> String {
     let Some((first, others)) = patterns.split_first() else { return text.into() };
     let (mut shown, mut end) = (String::new(), 0);
@@ -174,8 +177,8 @@ fn replace(text: &str, patterns: &[Regex], hidden: Hidden<'_>) -> String {
     shown + &replace(&text[end..], others, hidden)
 }
 
-/// Visits the fields of an object that can contain any text.
-/// Approvers must see all others, such as images, names and rights.
+/// Visits the free-text fields of an object, in which Petrel may hide secrets. Skips fields that
+/// approvers must always see, such as images, names and rights.
 pub(super) fn free_texts(object: &mut Value, visit: &mut dyn FnMut(&mut String)) {
     let group = object["apiVersion"].as_str().unwrap_or_default();
     let is_custom = group.contains('.') && !group.contains(".k8s.io/");

@@ -38,8 +38,8 @@ impl Policy {
             Variables { who, action: "", cluster, labels, scope: Some(&scope), change: None, now, zone };
         let mut evaluation = Evaluation::new(&variables, &self.env);
         let refuses = |rule: &Rule| matches!(rule.then, Then::Refuse { .. });
-        // Conditions on the query or the namespace cannot be evaluated here.
-        // Assume that a rule with such a condition lets the person read something.
+        // The query and the namespace are unknown here. If a rule's condition needs them, assume
+        // that the person may read something.
         let first = self.rules.iter().filter(|rule| rule.actions.contains(QUERY)).find(|rule| {
             let matches = evaluation.known(rule.when.as_ref(), &rule.name, "matched");
             matches.unwrap_or(!refuses(rule))
@@ -47,9 +47,9 @@ impl Policy {
         first.is_some_and(refuses)
     }
 
-    /// Checks whether a person may act on an incident.
-    /// The person must also be allowed to read the incident (`access`).
-    /// The first matching rule for this action decides. If no rule matches, they may.
+    /// Checks whether a person may act on an incident. The person must also be allowed to read the
+    /// incident (`access`). The first matching rule for this action decides. If no rule matches,
+    /// the action is allowed.
     pub fn may_act_on_incident(
         &self,
         action: IncidentAction,
@@ -63,8 +63,9 @@ impl Policy {
         self.may(action.as_str(), who, &access, labels, now)
     }
 
-    /// Returns the people in a room: members of `groups`, or everybody if `groups` is `None`.
-    /// If no rule depends on the person, returns only one person for each set of groups.
+    /// Returns the people whose permissions decide what a room may show: the members of `groups`,
+    /// or everybody for `None`. If no rule names a person, one person represents all people with
+    /// the same groups.
     pub fn readers(&self, groups: Option<&BTreeSet<String>>) -> Vec<Who> {
         let about_person = |rule: &Rule| rule.when.as_ref().is_some_and(|when| when.text.contains("person"));
         let by_name = self.rules.iter().any(|rule| rule.actions.contains(QUERY) && about_person(rule));
@@ -115,8 +116,8 @@ impl Policy {
             now,
             zone: self.zone,
         };
-        // Ignore the list of uncertain rules.
-        // It is empty, because rules for queries and incidents cannot ask for approval.
+        // Ignore the second result, the approval rules that could not be evaluated. Rules for
+        // queries and incidents cannot ask for approval.
         let (matched, _) = self.first_match(word, None, &mut Evaluation::new(&variables, &self.env));
         match matched {
             Some(Rule { then: Then::Refuse { message }, name, when, .. }) => {

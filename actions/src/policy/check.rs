@@ -11,7 +11,7 @@ use crate::similar::nearest;
 use cel::common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, SelectExpr, SourceInfo, operators};
 use cel::common::types::CelBool;
 use cel::{Context, Env, ExecutionError, IdedExpr, Value};
-use ledger::{Actor, Blast, Flow, MaskedPlan, Person, Risk, Target, Verify};
+use ledger::{Actor, BlastRadius, Flow, MaskedPlan, Person, Risk, Target, Verify};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
@@ -105,9 +105,10 @@ impl<'a> ConditionChecker<'a> {
 
     fn walk(&mut self, node: &IdedExpr) -> Result<Depends> {
         if self.depth > MAX_DEPTH {
-            return Err(
-                self.fault(node, format!("nested more than {MAX_DEPTH} deep; split it into two rules"))
-            );
+            return Err(self.fault(
+                node,
+                format!("the condition is nested more than {MAX_DEPTH} levels deep; split it into two rules"),
+            ));
         }
         self.depth += 1;
         let depends = self.expression(node)?;
@@ -311,7 +312,8 @@ impl<'a> ConditionChecker<'a> {
         let known = target_kinds();
         let is_near =
             |kind: &&&str| kind.eq_ignore_ascii_case(text) || strsim::damerau_levenshtein(kind, text) == 1;
-        // `Quota` can be a custom kind, but `quota` is the short name of ResourceQuota.
+        // Only a lower-case word can be a short name. For example, `quota` means ResourceQuota, but
+        // `Quota` can be a custom kind.
         let meant = if text.contains('.') || text.starts_with(char::is_lowercase) && by_word(text).is_some() {
             short_kind(text)
         } else {
@@ -423,7 +425,12 @@ static SAMPLE: LazyLock<SampleRequest> = LazyLock::new(|| SampleRequest {
         summary: "restart Deployment checkout".to_string(),
         steps: Vec::new(),
         diff: String::new(),
-        blast: Blast { pods: 3, of: 3, budgets: vec!["checkout (1 more)".to_string()], ..Blast::default() },
+        blast: BlastRadius {
+            pods: 3,
+            of: 3,
+            budgets: vec!["checkout (1 more)".to_string()],
+            ..BlastRadius::default()
+        },
         risk: Risk::Medium,
         prior: serde_json::Value::Null,
         undo: Vec::new(),

@@ -110,8 +110,8 @@ impl Policy {
         who.groups.iter().filter(|group| !in_file.contains(group)).cloned().collect()
     }
 
-    /// Returns true if a person no longer has one of these groups from the identity provider.
-    /// A new decision would then skip the freezes, caps and rules that restrict this group.
+    /// Returns true if the identity provider has removed a person from one of the `given` groups.
+    /// Without this check, the person could escape the freezes, caps and rules of that group.
     pub(crate) fn has_lost_any(&self, who: &Who, given: &[String]) -> bool {
         given.iter().any(|group| self.oidc_groups.contains(group) && !who.groups.contains(group))
     }
@@ -134,8 +134,8 @@ impl Policy {
         Some(self.maintenance.as_ref()?.iter().any(covers))
     }
 
-    /// Returns two copies of the policy in which no error budget is spent.
-    /// In the first copy, the target's cluster is in maintenance. In the second copy, it is not.
+    /// Returns two best-case copies of the policy, one with and one without maintenance in the
+    /// target's cluster. In both copies, no error budget is spent.
     pub(crate) fn at_best(&self, target: &Target) -> [Policy; 2] {
         let maintenance = Silence {
             id: Uuid::nil(),
@@ -173,9 +173,8 @@ impl Policy {
         self.can_pass(QUERY).unwrap_or(true)
     }
 
-    /// Returns true if a rule can allow or approve this action.
-    /// Returns false if a rule without a condition refuses the action first.
-    /// Returns `None` if neither is the case.
+    /// Returns whether the rules can permit this action at all. The first rule that can permit it,
+    /// or that always refuses it, decides. Returns `None` if there is no such rule.
     fn can_pass(&self, action: &str) -> Option<bool> {
         let mut rules = self.rules.iter().filter(|rule| rule.actions.contains(action));
         rules.find_map(|rule| match (&rule.then, &rule.when) {

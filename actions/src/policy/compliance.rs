@@ -55,7 +55,7 @@ impl Compliance {
                 Some(format!("The compliance check refuses this. {reason}").trim_end().to_string())
             }
             Err(why) if self.optional_in.contains(cluster) => {
-                tracing::warn!(%request, cluster, why, "compliance service failed; the plan passes unchecked");
+                tracing::warn!(%request, cluster, why, "the compliance service failed; it is optional for this cluster, so Petrel skips the check");
                 None
             }
             Err(why) => {

@@ -11,7 +11,7 @@ use super::compiled::{Policy, is_internal};
 use super::evaluate::Evaluation;
 use super::freeze::InForce;
 use super::rule::{BREAK_GLASS, Cap, Limit, QUERY, Rule, Then};
-use super::types::{Access, Explained, Facts, RequestFacts, Who};
+use super::types::{Access, Explained, Facts, Obstacle, RequestFacts, Who};
 use super::vocabulary::{ChangeVariables, Variables};
 use jiff::Timestamp;
 use ledger::{
@@ -21,33 +21,53 @@ use ledger::{
 /// The rule name in refusals for which no rule matched.
 pub const DEFAULT_RULE: &str = "default";
 
-/// The start of the rule name in refusals for a freeze.
-const FREEZE_PREFIX: &str = "freeze ";
+/// A decision before its trace is complete.
+struct Ruling {
+    decision: Decision,
+    obstacle: Option<Obstacle>,
+}
 
-/// The end of the refusal if too few people can approve.
-const ADD_PEOPLE: &str = "Let someone else make the request, or add people to these groups: in the policy \
-                          file, or in the value `people` of the Helm chart.";
+impl Ruling {
+    fn blocked(obstacle: Obstacle, rule: String, reason: String) -> Ruling {
+        Ruling { decision: Decision::Refuse { rule, reason }, obstacle: Some(obstacle) }
+    }
+
+    fn is_refusal(&self) -> bool {
+        matches!(self.decision, Decision::Refuse { .. })
+    }
+
+    fn with_trace(self, trace: Vec<String>) -> Explained {
+        Explained { decision: self.decision, trace, obstacle: self.obstacle }
+    }
+}
+
+impl From<Decision> for Ruling {
+    fn from(decision: Decision) -> Ruling {
+        Ruling { decision, obstacle: None }
+    }
+}
 
 impl Policy {
     /// Decides about the change of one object.
     pub(super) fn decide_one(&self, facts: Facts<'_>) -> Explained {
         let mut evaluation = self.evaluation(&facts.asked, Some(facts.plan));
-        let decision = self.judge(&facts.asked, Some(facts.plan), &mut evaluation);
-        Explained { decision, trace: evaluation.trace }
+        let ruling = self.compute_ruling(&facts.asked, Some(facts.plan), &mut evaluation);
+        ruling.with_trace(evaluation.trace)
     }
 
     /// Adds the break-glass command to a refusal for a freeze or for too few approvers, if the
     /// policy accepts that command. Without a plan, ignores rules that depend on the plan.
     pub(super) fn offer_break_glass(
         &self,
-        decision: &mut Decision,
+        explained: &mut Explained,
         asked: RequestFacts<'_>,
         plan: Option<&MaskedPlan>,
     ) {
-        let Decision::Refuse { rule, reason } = decision else { return };
+        let is_blocked = explained.obstacle.is_some();
+        let Decision::Refuse { reason, .. } = &mut explained.decision else { return };
         let ask = asked.ask;
-        let is_blocked = is_freeze_rule(rule) || reason.ends_with(ADD_PEOPLE);
-        // Break-glass starts at once. Petrel itself and AI agents cannot use it.
+        // Do not suggest break-glass for a request with a planned start, because break-glass runs
+        // at once. Petrel itself and AI agents may not use break-glass.
         let is_automatic = is_internal(&ask.actor) || ask.actor.is_agent();
         if !is_blocked || ask.line.is_empty() || ask.break_glass || asked.is_planned() || is_automatic {
             return;
@@ -57,36 +77,32 @@ impl Policy {
         let asked = RequestFacts { ask: &urgent, ..asked };
         let answer = match plan {
             Some(plan) => self.decide(Facts { asked, plan }).decision,
-            None => self.judge(&asked, None, &mut self.evaluation(&asked, None)),
+            None => self.compute_ruling(&asked, None, &mut self.evaluation(&asked, None)).decision,
         };
         if !matches!(answer, Decision::Refuse { .. }) {
             *reason = format!("{reason} If it cannot wait, {}.", how_to_break_glass(ask));
         }
     }
 
-    /// Returns a refusal if the policy refuses the request with every possible plan.
-    /// The gate checks this first. So it reads no objects for people who may not change them.
+    /// Returns a refusal if the policy refuses the request whatever its plan is. The gate calls
+    /// this before planning, so that it reads no objects for people who may not change them.
     ///
-    /// Only `plan` is unknown at this point.
-    /// A CEL condition that uses `plan` has no result, unless its other parts decide.
-    /// For example, `false && plan.risk == "high"` is false without a plan.
+    /// A condition that uses `plan` counts only if its other parts decide the result, as in
+    /// `false && plan.risk == "high"`.
     pub fn refuses_every_plan(&self, asked: RequestFacts<'_>) -> Option<Explained> {
         let mut evaluation = self.evaluation(&asked, None);
-        let mut decision = match self.refusal_before_rules(&asked, &mut evaluation) {
+        let refusal = match self.refusal_before_rules(&asked, &mut evaluation) {
             Some(refusal) => refusal,
-            None => self.refused_by_rules(&asked, &mut evaluation)?,
+            None => self.refusal_by_rules(&asked, &mut evaluation)?,
         };
-        self.offer_break_glass(&mut decision, asked, None);
-        Some(Explained { decision, trace: evaluation.trace })
+        let mut explained = refusal.with_trace(evaluation.trace);
+        self.offer_break_glass(&mut explained, asked, None);
+        Some(explained)
     }
 
     /// Returns a refusal if every rule that could be the first match refuses the request.
-    fn refused_by_rules(
-        &self,
-        asked: &RequestFacts<'_>,
-        evaluation: &mut Evaluation<'_>,
-    ) -> Option<Decision> {
-        let key = key(asked.ask);
+    fn refusal_by_rules(&self, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Option<Ruling> {
+        let key = policy_action(asked.ask);
         for rule in self.rules.iter().filter(|rule| rule.actions.contains(key)) {
             // Like `first_match`, skip rules that allow without approval if a person must agree.
             if asked.ask.with_person.is_some() && matches!(rule.then, Then::Allow) {
@@ -96,54 +112,55 @@ impl Policy {
             if matches == Some(false) {
                 continue;
             }
-            let decision = self.apply(rule, asked, evaluation);
+            let ruling = self.apply_rule(rule, asked, evaluation);
             // Continue if the rule demands a pull request, because Petrel creates it from the plan.
-            if !matches!(decision, Decision::Refuse { .. }) || matches!(rule.then, Then::PullRequest) {
+            if !ruling.is_refusal() || matches!(rule.then, Then::PullRequest) {
                 return None;
             }
             if matches == Some(true) {
-                return Some(decision);
+                return Some(ruling);
             }
         }
-        Some(unmatched(asked, asked.ask.with_person.as_deref(), evaluation))
+        Some(default_refusal(asked, asked.ask.with_person.as_deref(), evaluation).into())
     }
 
-    fn judge(
+    fn compute_ruling(
         &self,
         asked: &RequestFacts<'_>,
         plan: Option<&MaskedPlan>,
         evaluation: &mut Evaluation<'_>,
-    ) -> Decision {
+    ) -> Ruling {
         if let Some(refusal) = self.refusal_before_rules(asked, evaluation) {
             return refusal;
         }
         let with_person = asked.ask.with_person.as_deref().or_else(|| plan?.blast.with_person.as_deref());
-        match self.first_match(key(asked.ask), with_person, evaluation) {
-            (None, _) => unmatched(asked, with_person, evaluation),
-            (Some(rule), uncertain) => self.strictest(rule, &uncertain, asked, evaluation),
+        match self.first_match(policy_action(asked.ask), with_person, evaluation) {
+            (None, _) => default_refusal(asked, with_person, evaluation).into(),
+            (Some(rule), uncertain) => self.strictest_ruling(rule, &uncertain, asked, evaluation),
         }
     }
 
     /// Returns a decision that is at least as strict as the matching rule and each uncertain rule.
-    fn strictest(
+    fn strictest_ruling(
         &self,
         matched: &Rule,
         uncertain: &[&Rule],
         asked: &RequestFacts<'_>,
         evaluation: &mut Evaluation<'_>,
-    ) -> Decision {
+    ) -> Ruling {
         let Some(first) = uncertain.first() else {
-            return self.apply(matched, asked, evaluation);
+            return self.apply_rule(matched, asked, evaluation);
         };
         let mut decisions = Vec::new();
         for rule in std::iter::once(matched).chain(uncertain.iter().copied()) {
-            match self.apply(rule, asked, evaluation) {
-                refusal @ Decision::Refuse { .. } => return refusal,
-                decision => decisions.push(decision),
+            let ruling = self.apply_rule(rule, asked, evaluation);
+            if ruling.is_refusal() {
+                return ruling;
             }
+            decisions.push(ruling.decision);
         }
         let strictest = decisions.iter().find(|one| decisions.iter().all(|other| self.is_enough(one, other)));
-        strictest.cloned().unwrap_or_else(|| {
+        let decision = strictest.cloned().unwrap_or_else(|| {
             let rule = first.name.clone();
             evaluation.note("the rules that may apply need different approvals: refused".to_string());
             let reason = format!(
@@ -151,7 +168,8 @@ impl Policy {
                  different approvals. Name one object at a time, or fix the condition in the policy file."
             );
             Decision::Refuse { rule, reason }
-        })
+        });
+        decision.into()
     }
 
     /// Returns a refusal that does not depend on the rules for changes.
@@ -160,31 +178,30 @@ impl Policy {
         &self,
         asked: &RequestFacts<'_>,
         evaluation: &mut Evaluation<'_>,
-    ) -> Option<Decision> {
+    ) -> Option<Ruling> {
         let target = Access::describe(&asked.ask.target);
         if let Some(RuleRefusal { rule, reason }) = self.unreadable(asked, &target) {
             evaluation.note(format!("rule \"{rule}\": refuses describe, which is needed to see the plan"));
-            return Some(Decision::Refuse { rule, reason });
+            return Some(Decision::Refuse { rule, reason }.into());
         }
         if asked.ask.break_glass && !has_why_in_words(asked.ask) {
             evaluation.note("break-glass always needs a reason".to_string());
             let reason = "Break-glass requests need a reason in words: add --why \"...\".".to_string();
-            return Some(Decision::Refuse { rule: BREAK_GLASS.to_string(), reason });
+            return Some(Decision::Refuse { rule: BREAK_GLASS.to_string(), reason }.into());
         }
         // For a request that starts later, a freeze is only a warning: it may end before the start.
         if !asked.is_planned()
-            && let Some(in_force) = self.frozen(asked, evaluation)
+            && let Some(in_force) = self.freeze_in_force(asked, evaluation)
         {
             let (freeze, end) = (in_force.freeze, in_force.end());
             let reason = format!("Frozen by \"{}\" until {end}.", freeze.name);
-            return Some(Decision::Refuse { rule: freeze_rule(&freeze.name), reason });
+            return Some(Ruling::blocked(Obstacle::Freeze, format!("freeze {}", freeze.name), reason));
         }
-        self.capped(asked, evaluation)
+        self.refusal_by_caps(asked, evaluation).map(Ruling::from)
     }
 
-    /// Returns the rule and the reason if the requester may not run a query on some objects.
-    /// The plan, its diff and planning errors would reveal these objects (G13).
-    /// Returns `None` for Petrel's own requests, because no person reads the answers.
+    /// Returns a refusal if the requester may not read the objects that a plan would reveal (G13).
+    /// Petrel's own requests are exempt, because no person reads the answers.
     pub(crate) fn unreadable(&self, asked: &RequestFacts<'_>, access: &Access) -> Option<RuleRefusal> {
         let RequestFacts { who, ask, cluster_labels, now, .. } = asked;
         if is_internal(&ask.actor) {
@@ -195,8 +212,12 @@ impl Policy {
         Some(RuleRefusal { rule, reason })
     }
 
-    fn frozen(&self, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Option<InForce<'_>> {
-        let key = key(asked.ask);
+    fn freeze_in_force(
+        &self,
+        asked: &RequestFacts<'_>,
+        evaluation: &mut Evaluation<'_>,
+    ) -> Option<InForce<'_>> {
+        let key = policy_action(asked.ask);
         for freeze in &self.freezes {
             let name = &freeze.name;
             if !freeze.is_active(asked.starts()) {
@@ -204,7 +225,7 @@ impl Policy {
                 continue;
             }
             if freeze.except.contains(key) {
-                evaluation.note(format!("freeze \"{name}\": {key} may pass"));
+                evaluation.note(format!("freeze \"{name}\": {key} is exempt"));
                 continue;
             }
             if evaluation.restricts(freeze.when.as_ref(), &format!("freeze \"{name}\""), "in force") {
@@ -214,8 +235,8 @@ impl Policy {
         None
     }
 
-    fn capped(&self, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Option<Decision> {
-        let key = key(asked.ask);
+    fn refusal_by_caps(&self, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Option<Decision> {
+        let key = policy_action(asked.ask);
         for cap in self.caps.iter().filter(|cap| !cap.except.contains(key)) {
             // Requests that run now do not affect a request that starts later.
             if asked.is_planned() && cap.at_once().is_some() {
@@ -229,7 +250,7 @@ impl Policy {
             }
             let subject = format!("cap \"{name}\" ({have} of {most})");
             if evaluation.restricts(cap.when.as_ref(), &subject, "reached") {
-                let reason = too_many(name, cap.each, cap.limit, have, asked.who, asked.ask);
+                let reason = cap_reached_text(name, cap.each, cap.limit, have, asked.who, asked.ask);
                 return Some(Decision::Refuse { rule: cap_rule(name), reason });
             }
         }
@@ -239,7 +260,7 @@ impl Policy {
     /// Returns the concurrency caps that apply to the target or to any object of the plan.
     /// The transaction that stores the request checks them again, because counts can be outdated.
     pub fn concurrency_limits(&self, facts: Facts<'_>) -> Vec<ConcurrencyLimit> {
-        let key = key(facts.asked.ask);
+        let key = policy_action(facts.asked.ask);
         let caps: Vec<(&Cap, u32)> =
             self.caps.iter().filter(|cap| !cap.except.contains(key)).filter_map(Cap::at_once).collect();
         if caps.is_empty() {
@@ -262,7 +283,9 @@ impl Policy {
         if self.is_freeze_time(facts.asked.now) {
             for ask in facts.each_and_target() {
                 let asked = RequestFacts { ask: &ask, ..facts.asked };
-                if let Some(in_force) = self.frozen(&asked, &mut self.evaluation(&asked, Some(facts.plan))) {
+                if let Some(in_force) =
+                    self.freeze_in_force(&asked, &mut self.evaluation(&asked, Some(facts.plan)))
+                {
                     return in_force.wait(asked.now, ask.not_before.is_some()).map(Start::After);
                 }
             }
@@ -279,7 +302,7 @@ impl Policy {
         let in_force = asks.iter().find_map(|ask| {
             let asked = RequestFacts { ask, ..facts.asked };
             let mut evaluation = self.evaluation(&asked, Some(facts.plan));
-            self.frozen(&asked, &mut evaluation)
+            self.freeze_in_force(&asked, &mut evaluation)
         })?;
         let (name, end) = (&in_force.freeze.name, in_force.end());
         let ends_in_time = in_force.ends_at().is_some_and(|at| at < approval_ends(facts.asked.starts()));
@@ -338,9 +361,9 @@ impl Policy {
         Evaluation::new(&variables, &self.env)
     }
 
-    /// Returns the first matching rule, and the uncertain rules above it.
-    /// An uncertain rule asks for approval or a reason, and its condition cannot be evaluated.
-    /// If a person must approve, ignores rules that allow without approval.
+    /// Returns the first matching rule. Also returns the earlier rules that ask for approval or a
+    /// reason, but whose conditions cannot be evaluated. If a person must approve, skips rules that
+    /// allow without approval.
     pub(super) fn first_match(
         &self,
         key: &str,
@@ -376,16 +399,16 @@ impl Policy {
         (matched, uncertain)
     }
 
-    fn apply(&self, rule: &Rule, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Decision {
+    fn apply_rule(&self, rule: &Rule, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Ruling {
         let name = rule.name.clone();
-        // A dry run changes nothing, so it needs no reason.
-        // An AI agent's dry run is the exception, because its later request needs the reason.
+        // A dry run changes nothing, so it needs no `--why`. An AI agent must still give one,
+        // because its dry run later becomes a real request.
         let is_preview = asked.ask.dry_run && !asked.ask.actor.is_agent();
         if rule.needs_why && !is_preview && !has_why(asked.ask) {
             evaluation.note(format!("rule \"{name}\": needs a reason, and none was given"));
-            return Decision::missing_why(name);
+            return Decision::missing_why(name).into();
         }
-        match &rule.then {
+        let decision = match &rule.then {
             Then::Allow => Decision::Allow { rule: name },
             Then::Refuse { message } => {
                 let reason = message.clone().unwrap_or_else(|| format!("The rule \"{name}\" refuses this."));
@@ -408,32 +431,35 @@ impl Policy {
                         format!("only {}", others.join(", "))
                     };
                     let reason = format!(
-                        "Approvals needed: {} from {}. Besides you, {there} can approve. {ADD_PEOPLE}",
+                        "Approvals needed: {} from {}. Besides you, {there} can approve. Let someone else make \
+                         the request, or add people to these groups: in the policy file, or in the value \
+                         `people` of the Helm chart.",
                         quorum.votes,
                         quorum.groups.join(" or "),
                     );
-                    return Decision::Refuse { rule: name, reason };
+                    return Ruling::blocked(Obstacle::TooFewApprovers, name, reason);
                 }
                 Decision::Needs { rule: name, quorum }
             }
-        }
+        };
+        decision.into()
     }
 }
 
 /// Returns the refusal if a concurrency cap is reached.
 pub(crate) fn refused_by(full: &LimitReached, who: &Who, ask: &Ask) -> Decision {
     let ConcurrencyLimit { cap, each, at_once } = &full.limit;
-    let reason = too_many(cap, *each, Limit::AtOnce(*at_once), full.at_work, who, ask);
+    let reason = cap_reached_text(cap, *each, Limit::AtOnce(*at_once), full.at_work, who, ask);
     Decision::Refuse { rule: cap_rule(cap), reason }
 }
 
 /// Returns the refusal if no rule matches.
-fn unmatched(
+fn default_refusal(
     asked: &RequestFacts<'_>,
     with_person: Option<&str>,
     evaluation: &mut Evaluation<'_>,
 ) -> Decision {
-    let (ask, key) = (asked.ask, key(asked.ask));
+    let (ask, key) = (asked.ask, policy_action(asked.ask));
     evaluation.note(format!("no rule for {key} matched: refused by default"));
     let (who, action, cluster) = (&asked.who.person, &ask.action, &ask.target.cluster);
     let problem = match with_person {
@@ -444,7 +470,8 @@ fn unmatched(
         None if ask.break_glass => format!("No break-glass rule lets {who} {action} on {cluster}."),
         None => format!("No rule lets {who} {action} on {cluster}."),
     };
-    // A rule that allows without approval would not help if a person must approve.
+    // If a person must approve the request, suggest only an `approve` rule. An `allow` rule would
+    // be skipped.
     let decide = if with_person.is_some() { "\"approve\"" } else { "\"allow\" or \"approve\"" };
     let reason = format!(
         "{problem} To change that, add a [[rule]] with action = \"{key}\" and decide = {decide} to the \
@@ -454,21 +481,12 @@ fn unmatched(
 }
 
 /// Returns the action name that rules, freezes and caps use for a request.
-fn key(ask: &Ask) -> &str {
+fn policy_action(ask: &Ask) -> &str {
     if ask.break_glass { BREAK_GLASS } else { &ask.action }
 }
 
 fn cap_rule(name: &str) -> String {
     format!("cap {name}")
-}
-
-fn freeze_rule(name: &str) -> String {
-    format!("{FREEZE_PREFIX}{name}")
-}
-
-/// Returns true if the rule name of a refusal belongs to a freeze.
-pub(crate) fn is_freeze_rule(rule: &str) -> bool {
-    rule.starts_with(FREEZE_PREFIX)
 }
 
 fn has_why(ask: &Ask) -> bool {
@@ -480,8 +498,9 @@ fn has_why_in_words(ask: &Ask) -> bool {
     ask.why.as_ref().is_some_and(|why| why.contains(char::is_alphanumeric))
 }
 
-/// Says how to repeat a request with break-glass. A person who clicked a button has not seen the
-/// command, so the text quotes it, but only if a copy makes the same change.
+/// Returns instructions for repeating a request with break-glass. They quote the command, because a
+/// person who clicked a button has not seen it. The command is left out if a copy of it would not
+/// make the same change.
 fn how_to_break_glass(ask: &Ask) -> String {
     let line = &ask.line;
     let takes_file =
@@ -502,7 +521,7 @@ fn how_to_break_glass(ask: &Ask) -> String {
     format!("put `{BREAK_GLASS}` before your command{file}, and give a reason with `--why`")
 }
 
-fn too_many(name: &str, each: Share, limit: Limit, have: u32, who: &Who, ask: &Ask) -> String {
+fn cap_reached_text(name: &str, each: Share, limit: Limit, have: u32, who: &Who, ask: &Ask) -> String {
     let (cluster, action) = (&ask.target.cluster, &ask.action);
     let of = match each {
         Share::Person => format!("by {}", who.person),
@@ -511,10 +530,10 @@ fn too_many(name: &str, each: Share, limit: Limit, have: u32, who: &Who, ask: &A
     };
     match limit {
         Limit::PerHour(most) => format!(
-            "\"{name}\" allows {most} requests {of} per hour, and there were {have}. Try again later."
+            "The cap \"{name}\" allows {most} requests {of} per hour, and there were {have}. Try again later."
         ),
         Limit::AtOnce(most) => format!(
-            "\"{name}\" allows {most} running requests {of}, and {have} are running. Wait until one ends."
+            "The cap \"{name}\" allows {most} running requests {of}, and {have} are running. Wait until one ends."
         ),
     }
 }

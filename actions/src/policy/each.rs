@@ -21,7 +21,7 @@ impl Policy {
         });
         let strictest = decided.reduce(|one, other| self.stricter(one, other));
         let mut explained = strictest.unwrap_or_else(|| unreachable!("there is at least the request itself"));
-        self.offer_break_glass(&mut explained.decision, facts.asked, Some(facts.plan));
+        self.offer_break_glass(&mut explained, facts.asked, Some(facts.plan));
         explained
     }
 

@@ -35,9 +35,8 @@ impl<'v> Evaluation<'v> {
         answer
     }
 
-    /// Returns true if the condition of a freeze, a cap or a refusing rule is true.
-    /// Before planning, it must be true for every possible plan.
-    /// After planning, an error counts as true.
+    /// Returns true if a freeze, a cap or a refusing rule applies. A condition that cannot be
+    /// evaluated counts as false before planning, and as true afterwards.
     pub fn restricts(&mut self, when: Option<&Condition>, subject: &str, verb: &str) -> bool {
         if self.is_complete {
             self.holds(when, subject, verb, verb).unwrap_or(true)

@@ -75,8 +75,8 @@ pub(super) enum Verdict {
 #[serde(deny_unknown_fields)]
 pub(super) struct Freeze {
     pub name: Spanned<String>,
-    /// The cron schedule for the start of the freeze. It needs `lasts`.
-    /// If `from` and `lasts` are missing, `when` must use `maintenance`.
+    /// The cron schedule on which the freeze starts; it requires `lasts`. A freeze without a
+    /// schedule must use `maintenance` in its `when` condition.
     pub from: Option<Spanned<String>>,
     pub lasts: Option<Spanned<String>>,
     pub timezone: Option<Spanned<String>>,

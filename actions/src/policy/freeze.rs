@@ -48,8 +48,9 @@ impl InForce<'_> {
         self.ends.map(|ends| moment(ends, self.freeze.zone))
     }
 
-    /// Returns how long an approved request has to wait. Fails if the freeze lasts too long.
-    /// A planned request always waits, because its approval expires soon after the planned start.
+    /// Returns how long an approved request has to wait for this freeze. Fails if the freeze lasts
+    /// too long. Requests with a planned start are exempt from this limit, because they expire soon
+    /// after that start anyway.
     pub fn wait(&self, now: Timestamp, is_planned: bool) -> Result<Wait, Refusal> {
         let (name, end) = (&self.freeze.name, self.end());
         let Some(at) = self.ends_at() else {
@@ -79,8 +80,8 @@ impl Freeze {
     /// A window that starts in the skipped hour still starts.
     pub fn until(&self, now: Timestamp) -> Option<NaiveDateTime> {
         let now = local(now, self.zone);
-        // Ask the schedule in local time.
-        // All windows have the same length, so the one that started last also ends last.
+        // Find the latest start of the schedule, in local time. All freeze windows have the same
+        // length, so the latest one also ends last.
         let next_second = now.and_utc() + TimeDelta::seconds(1);
         let start = self.starts.as_ref()?.after(&next_second).next_back()?.naive_utc();
         let end = start + self.lasts;

@@ -31,8 +31,8 @@ struct PolicyState {
     file: Option<PathBuf>,
     current: ArcSwap<Policy>,
     refused: ArcSwapOption<String>,
-    /// Who is on call now.
-    /// The lock serializes changes of `current`, so an older version never replaces a newer one.
+    /// The people who are on call now. This lock also serializes updates of `current`, so that an
+    /// older policy never replaces a newer one.
     on_call: Mutex<OnCall>,
 }
 

@@ -31,9 +31,10 @@ pub(crate) use check::suggestion;
 pub use compiled::Policy;
 pub use compliance::Compliance;
 pub use decide::DEFAULT_RULE;
-pub(crate) use decide::{is_freeze_rule, refused_by};
+pub(crate) use decide::refused_by;
 pub use handle::PolicyHandle;
 pub use planned::PlannedStart;
+pub(crate) use types::Obstacle;
 pub use types::{
     Access, CLUSTERS, ErrorBudgets, Explained, Facts, IncidentAction, PolicyError, RequestFacts, Scope, Who,
 };

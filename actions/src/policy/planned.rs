@@ -13,13 +13,13 @@ const MAX_LEAD_TIME: SignedDuration = SignedDuration::from_hours(31 * 24);
 /// When a change should start. Local times are in the time zone of the policy file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlannedStart {
-    /// `in 2h`
+    /// A start after a delay, such as `in 2h`.
     In(SignedDuration),
-    /// `02:00` or `Sun 02:00`: the next time that matches.
+    /// A start at the next occurrence of a local time, such as `02:00` or `Sun 02:00`.
     Next(Option<Weekday>, NaiveTime),
-    /// `2026-12-27 02:00`
+    /// A start at a local date and time, such as `2026-12-27 02:00`.
     On(NaiveDateTime),
-    /// `2026-12-27T01:00:00Z`, the format for programs.
+    /// A start at an exact timestamp, such as `2026-12-27T01:00:00Z`.
     At(Timestamp),
 }
 

@@ -46,8 +46,8 @@ pub struct Facts<'a> {
 }
 
 impl Facts<'_> {
-    /// Returns the requests that the policy decides about.
-    /// Returns one for each object that the plan changes, or only the request itself.
+    /// Splits the request into one request per changed object, for the policy to decide separately.
+    /// Returns only the request itself if the plan needs no separate decisions.
     pub(super) fn each(&self) -> Vec<Ask> {
         let Facts { asked: RequestFacts { ask, .. }, plan } = self;
         let mut targets: Vec<Target> = Vec::new();
@@ -66,10 +66,9 @@ impl Facts<'_> {
         targets.into_iter().map(|target| Ask { target, ..(*ask).clone() }).collect()
     }
 
-    /// Like [`Facts::each`], with the target of the command too, such as a Helm release.
-    /// The gate checks freezes and caps for that target before planning, so the check at the start
-    /// of a run must include it too.
-    /// The Namespace of `apply` does not count: it is only the default for the objects of the file.
+    /// Returns the requests of [`Facts::each`], plus the request for the command's own target, such
+    /// as a Helm release. Freezes and caps apply to that target too. Leaves out a Namespace target,
+    /// which for `apply` is only the default namespace of the file.
     pub(super) fn each_and_target(&self) -> Vec<Ask> {
         let (mut asks, ask) = (self.each(), self.asked.ask);
         if ask.target.kind != "Namespace" && !asks.contains(ask) {
@@ -86,6 +85,14 @@ pub struct Explained {
     /// One line per evaluated freeze, cap and rule:
     /// `rule "prod needs two": matched: cluster.production`.
     pub trace: Vec<String>,
+    pub(crate) obstacle: Option<Obstacle>,
+}
+
+/// A cause of a refusal that break-glass may overcome. Not stored with the decision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    Freeze,
+    TooFewApprovers,
 }
 
 /// A query, and the part of a cluster that it reads.
@@ -104,6 +111,11 @@ impl Access {
         let scope = Scope::of_object(&target.kind, target.namespace.as_deref(), &target.name);
         Access { query: "describe".into(), cluster: target.cluster.clone(), scope }
     }
+
+    /// Returns the access that people need to see Kubernetes events and incidents.
+    pub fn events(cluster: &str, scope: Scope) -> Access {
+        Access { query: "events".into(), cluster: cluster.into(), scope }
+    }
 }
 
 /// The part of a cluster that a query reads. Conditions see it as `target.namespace`.
@@ -111,8 +123,8 @@ impl Access {
 #[serde(rename_all = "snake_case")]
 pub enum Scope {
     Namespace(String),
-    /// All namespaces at once.
-    /// Conditions on the namespace cannot be evaluated, so the stricter outcome applies.
+    /// All namespaces at once. A policy condition on the namespace cannot be evaluated for this
+    /// scope, so its stricter outcome applies.
     AllNamespaces,
     /// Objects without a namespace, such as nodes. `target.namespace` is empty.
     Cluster,
@@ -124,11 +136,11 @@ impl Scope {
         namespace.map_or(Scope::AllNamespaces, |namespace| Scope::Namespace(namespace.to_string()))
     }
 
-    /// Returns the scope of one object.
-    /// Like in RBAC, a Namespace object belongs to its own namespace.
-    /// Therefore, a rule about a namespace also protects the Namespace object.
-    /// A list or a selector of Namespaces has the scope of all namespaces. So does a `Namespace`
-    /// inside another namespace, which can be a custom resource with the same kind.
+    /// Returns the scope of one object. As in RBAC, a Namespace belongs to itself, so rules about a
+    /// namespace also protect its Namespace object.
+    ///
+    /// Two cases get the scope of all namespaces: a list or selector of Namespaces, and a
+    /// `Namespace` inside another namespace, which may be a custom resource.
     pub fn of_object(kind: &str, namespace: Option<&str>, name: &str) -> Scope {
         let is_one = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
         let is_inside_another = namespace.is_some_and(|namespace| !["", name].contains(&namespace));
@@ -169,7 +181,8 @@ impl IncidentAction {
     }
 }
 
-/// The query that lists the clusters and their health. The interfaces answer it, not a cluster.
+/// The query that lists the clusters and their health. Petrel's interfaces answer this query
+/// themselves.
 pub const CLUSTERS: &str = "clusters";
 
 pub type Result<T, E = PolicyError> = std::result::Result<T, E>;

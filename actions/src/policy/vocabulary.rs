@@ -30,8 +30,7 @@ pub(super) const VARIABLES: &[(&str, &[&str])] = &[
     ("time", &["hour", "minute", "weekday", "date", "unix"]),
 ];
 
-/// Variables that exist only for changes. Queries and actions on incidents have no plan.
-/// Rules for queries and incidents apply to people, not to identities.
+/// Variables that only rules for changes can use, not rules for queries and incidents.
 pub(super) const ONLY_FOR_CHANGES: &[&str] = &[
     "actor.id",
     "actor.kind",
@@ -72,8 +71,8 @@ pub(super) struct ChangeVariables<'v> {
     pub busy: bool,
     /// `None` before planning. Conditions that need the plan then cannot be evaluated.
     pub plan: Option<&'v MaskedPlan>,
-    /// See [`Policy::error_budget`](super::compiled::Policy::error_budget).
-    /// If the budget is `None`, conditions that need it cannot be evaluated.
+    /// The lowest remaining error budget of the changed workloads, in percent. If this is `None`,
+    /// conditions that need it cannot be evaluated.
     pub error_budget: Option<i64>,
     /// True if the target is in maintenance when the change starts.
     /// If this is `None`, conditions that need `maintenance` cannot be evaluated.
@@ -81,9 +80,9 @@ pub(super) struct ChangeVariables<'v> {
 }
 
 impl<'v> ChangeVariables<'v> {
-    /// Returns the variable `params`. A rule must not depend on how people write a change. So for
-    /// `scale -3`, `replicas` is the resulting number, and the result is `None` before planning.
-    /// For `run-on`, `command` has no needless quotes or spaces.
+    /// Returns the policy variable `params`, normalized so that the spelling of a command does not
+    /// matter. For `scale -3`, `replicas` is the resulting number, so this returns `None` before
+    /// planning. For `run-on`, `command` has no needless quotes or spaces.
     fn parameters(&self, action: &str) -> Option<Boxed<'v>> {
         let change = self.parameters["replicas"].as_str().and_then(|change| change.parse::<i64>().ok());
         let replaced = match (action, change, self.parameters["command"].as_str()) {
@@ -95,7 +94,7 @@ impl<'v> ChangeVariables<'v> {
             _ => return Some(json(self.parameters, 0)),
         };
         let fields = self.parameters.as_object()?.iter().map(|(name, value)| (name.as_str(), json(value, 1)));
-        // Of two fields with the same name, the last one counts.
+        // `replaced` comes last, so that it overrides the parameter with the same name.
         Some(record(fields.chain([replaced])))
     }
 }
@@ -127,8 +126,8 @@ impl<'v> Variables<'v> {
             if let Some(maintenance) = change.maintenance {
                 context.add_variable_as_val("maintenance", Box::new(CelBool::from(maintenance)));
             }
-            // A list or a selector stands for several objects.
-            // Conditions on one name then cannot be evaluated, so the stricter outcome applies.
+            // Leave `target.name` undefined for a list or selector of several objects. Conditions
+            // on the name then cannot be evaluated, so their stricter outcome applies.
             let is_one = !target.name.contains([',', '=', '!', '(']);
             let name = is_one.then(|| ("name", text(&target.name)));
             let namespace = scope.namespace().map(|namespace| ("namespace", owned(namespace.to_string())));

@@ -63,8 +63,8 @@ impl Policy {
         Some(members.map(|member| (member.person.clone(), name(member))).collect())
     }
 
-    /// Returns true if everybody who may vote for `group` may also vote for one of `others`.
-    /// People on call are members of the groups from which schedules select them.
+    /// Returns true if everybody who may vote for `group` may also vote for one of `others`. An
+    /// on-call group qualifies if `others` contains all groups that its members come from.
     pub(crate) fn is_within(&self, group: &str, others: &[String]) -> bool {
         let rotation = self.rotations.iter().find(|rotation| rotation.name == group);
         others.iter().any(|other| other == group)
@@ -107,8 +107,8 @@ impl Policy {
             .unwrap_or_default()
     }
 
-    /// Returns the `[[on_call]]` entries for which this person may vote without being on call.
-    /// People may stand in while too few other people are on call.
+    /// Returns the `[[on_call]]` groups for which this person may vote as a substitute. A person
+    /// who is off call may vote while too few approvers are on call.
     pub fn stands_in_for(&self, who: &Who, requester: &Person, groups: &[String], votes: u32) -> Vec<String> {
         let mut names = self.off_call(who);
         names.retain(|name| groups.contains(name));

@@ -210,8 +210,8 @@ fn fields(kind: &str, object: &Value, printed: &Table, now: Timestamp) -> Vec<(S
     fields
 }
 
-/// Describes the rollout of a Deployment that is stuck or still has old pods. These count as ready,
-/// and so can hide a release that crashes.
+/// Describes the rollout of a Deployment that is stuck or still has old pods. The old pods count as
+/// ready, so they can hide that the new release crashes.
 fn unfinished_rollout(deployment: &Value) -> Option<String> {
     let status = &deployment["status"];
     let count = |field: &str| status[field].as_u64().unwrap_or(0);

@@ -127,8 +127,8 @@ pub struct ForecastValue {
     pub newest: i64,
 }
 
-/// Returns the peak of the load's `quantile` forecast in the time until `ahead` has passed.
-/// Fails if Prometheus warns about missing data, because autoscalers use this value.
+/// Returns the highest forecast load within the period `ahead`, at the given quantile. Fails if
+/// Prometheus warns about missing data, because autoscalers use this value.
 pub async fn expected(
     cluster: &Cluster,
     namespace: &str,
@@ -138,7 +138,7 @@ pub async fn expected(
     quantile: f64,
     now: Timestamp,
 ) -> Result<ForecastValue> {
-    // Callers may read only this namespace.
+    // Refuse targets outside of `namespace`, because the caller may read only that namespace.
     let target = reference(typed, Some(namespace))?;
     if target.namespace.is_none() && target.name != namespace {
         return Err(QueryError::Invalid(format!("{typed} is not in the namespace {namespace}")));

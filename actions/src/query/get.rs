@@ -56,7 +56,8 @@ impl Query for Get {
     fn scope(&self, namespace: Option<&str>, matches: &clap::ArgMatches) -> Scope {
         let (word, name) = typed(matches);
         match cluster::by_word(word) {
-            // A list of namespaces contains all their names, so it concerns the whole cluster.
+            // The scope of `get namespace` is the named namespace. Without a name, the scope is all
+            // namespaces, because the list reveals all their names.
             Some(kind) if kind.kind == "Namespace" => Scope::of(name),
             Some(kind) if !kind.namespaced => Scope::Cluster,
             _ => Scope::of(namespace),

@@ -17,7 +17,8 @@ const DISK_LABELS: [&str; 5] =
 const GOOD: [&str; 2] = ["Ready", "EtcdIsVoter"];
 /// Kubernetes adds taints with this prefix for conditions. People see the conditions instead.
 const OF_CONDITIONS: &str = "node.kubernetes.io/";
-/// For more nodes than this, reading all pods of the cluster is faster.
+/// Up to this number of nodes, Petrel reads the pods node by node. For more nodes, reading all pods
+/// of the cluster is faster.
 const FEW: usize = 30;
 const NOT_ENDED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
@@ -67,7 +68,8 @@ impl Node {
         let created = text(metadata, "/creationTimestamp").parse::<Timestamp>();
         let mut attached = BTreeMap::new();
         for volume in list(&status["volumesAttached"]) {
-            // The name looks like `kubernetes.io/csi/ebs.csi.aws.com^vol-1`.
+            // Take the driver from the volume's name, such as
+            // `kubernetes.io/csi/ebs.csi.aws.com^vol-1`.
             let name = text(&volume, "/name");
             let driver = name.trim_start_matches("kubernetes.io/csi/").split('^').next().unwrap_or_default();
             *attached.entry(driver.to_string()).or_default() += 1;

@@ -68,9 +68,8 @@ async fn nodes_and_pods(cluster: &Cluster) -> Result<(Vec<Value>, Vec<Value>), C
     try_join(all("Node"), all("Pod")).await
 }
 
-/// Returns how many nodes a pool needs at the time `at`, and how many after `ahead`.
-/// `names` are the nodes of the pool.
-/// The calculation uses the current pods and their growth until `at`.
+/// Returns how many nodes a pool needs at the time `at`, and how many after the period `ahead`.
+/// Extrapolates from the current pods and their past growth. `names` are the nodes of the pool.
 pub(crate) async fn need(
     cluster: &Cluster,
     names: &[String],
@@ -214,8 +213,8 @@ impl<'a> PoolForecast<'a> {
         PoolForecast { pool, growth, needed: (count(&now), count(&then)), misfits: now.misfits }
     }
 
-    /// Returns the resource that runs out first, and the number of days until then.
-    /// The first number is the expected value, the second is the 10th percentile.
+    /// Returns the resource that runs out first, with two estimates of the days left: the expected
+    /// value and the 10th percentile.
     fn first(&self) -> Option<(&'static str, Option<f64>, Option<f64>)> {
         let room = [("cpu", self.pool.allocatable.cpu), ("memory", self.pool.allocatable.memory)];
         let ends = room.into_iter().zip(&self.growth).filter_map(|((name, room), growth)| {
@@ -298,8 +297,8 @@ fn to_answer(
                 if pool.zones > 1 { "a zone and a node" } else { "a node" }
             ));
             let kept: BTreeSet<&String> = pool.names.iter().filter_map(|name| keepers.get(name)).collect();
-            for keeper in kept {
-                text.push(format!("To request them: `scale-nodes {keeper} -c {cluster} --days {days}`."));
+            for pool_owner in kept {
+                text.push(format!("To request them: `scale-nodes {pool_owner} -c {cluster} --days {days}`."));
             }
         }
         if outlook.misfits > 0 {

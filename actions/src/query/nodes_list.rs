@@ -118,7 +118,7 @@ impl Query for NodesList {
             let missing = measure(cluster, &mut nodes).await?;
             nodes.retain(|node| has_room(node, matches));
             sort(&mut nodes, matches);
-            // If only labels filter the nodes, use them as the suggested target.
+            // Suggest the label selector as a target only if no other filter has removed a node.
             let labels = labels.filter(|_| nodes.len() == labelled);
             Ok(Answer { fields: missing, ..drawn(cluster.name(), &nodes, labels) })
         })

@@ -37,8 +37,8 @@ pub struct Plot {
     pub forecast: ::forecast::Forecast,
     /// The current capacity, in the unit of the series.
     pub capacity: Option<f64>,
-    /// The proposed capacity, as pairs of an index into the forecast and the value from then on.
-    /// The list is empty if nothing is proposed.
+    /// The proposed capacity over time. Each pair is an index into the forecast, and the capacity
+    /// from that index on. Empty if nothing is proposed.
     pub proposal: Vec<(usize, f64)>,
 }
 
@@ -58,7 +58,7 @@ pub enum QueryError {
     #[error(transparent)]
     Ledger(#[from] LedgerError),
     /// Only the stored history can answer this query, through [`Query::stored`].
-    #[error("only Petrel's history can answer this query")]
+    #[error("this query needs the history in Petrel's database; a cluster cannot answer it")]
     Stored,
 }
 

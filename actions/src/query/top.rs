@@ -69,12 +69,10 @@ async fn metrics(
             "metrics are not installed in {}; install metrics-server there to use top",
             cluster.name()
         ))),
-        Err(ClusterError::Other { message, .. }) if message.ends_with("(503)") => {
-            Err(QueryError::Invalid(format!(
-                "metrics-server in {} does not answer; check it with `get pods -n kube-system`",
-                cluster.name()
-            )))
-        }
+        Err(ClusterError::Other { status: Some(503), .. }) => Err(QueryError::Invalid(format!(
+            "metrics-server in {} does not answer; check it with `get pods -n kube-system`",
+            cluster.name()
+        ))),
         metrics => Ok(metrics?),
     }
 }

@@ -6,11 +6,11 @@ use super::planned::{PlannedStep, Undo};
 use super::scope::Binding;
 use super::secret::MaskedValue;
 use crate::catalogue::{Kind, PlanContext, PlanError, Result, loss};
-use crate::cluster::{ClusterError, DOES_NOT_EXIST};
+use crate::cluster::ClusterError;
 use crate::objects::{controller, diff_new, text, to_approve};
 use crate::{catalogue, host};
 use ledger::{
-    Blast, Condition, Formula, ObjectRef, Plan, Read, Step, Target, UndoWhen, has_placeholder, readable,
+    BlastRadius, Condition, Formula, ObjectRef, Plan, Read, Step, Target, UndoWhen, has_placeholder, readable,
 };
 use serde_json::{Map, Value, json};
 
@@ -38,7 +38,10 @@ impl Planner<'_> {
                 let (seen, object) = self.scope.object(object).await?;
                 let is_new = self.drafts.get(&object).is_some_and(|draft| draft.is_new);
                 if object.uid.is_none() && !is_new {
-                    return invalid(format!("{} {} {DOES_NOT_EXIST}", object.kind, object.name));
+                    return Err(PlanError::NotFound(format!(
+                        "{} {} does not exist",
+                        object.kind, object.name
+                    )));
                 }
                 self.count_all(&object, &seen).await?;
                 loss::warn(&object, &seen, &Value::Null, &mut self.blast);
@@ -151,8 +154,8 @@ impl Planner<'_> {
         Ok(PlannedStep { diff, undo, ..PlannedStep::new(call(body, answer)) })
     }
 
-    /// Binds a name to the result of a step. Returns a unique key for the result.
-    /// In a `for each`, the same name stands for the results of several steps.
+    /// Binds a variable to the result of a step, and returns a unique key for that result. The name
+    /// alone is not unique, because a `for each` repeats the step.
     fn new_answer(&mut self, name: &str) -> String {
         let mut unique = name.to_string();
         while !self.answers.insert(unique.clone()) {
@@ -286,7 +289,7 @@ impl Planner<'_> {
             self.blast.of += plan.blast.of;
         }
         self.blast.change = plan.blast.change;
-        let Blast { budgets, notes, .. } = plan.blast;
+        let BlastRadius { budgets, notes, .. } = plan.blast;
         // Add each budget and note only once. Drains of several nodes return the same ones.
         for (all, more) in [(&mut self.blast.budgets, budgets), (&mut self.blast.notes, notes)] {
             let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();

@@ -111,7 +111,8 @@ impl FieldChange {
     pub fn diff(&self) -> Vec<String> {
         let (field, old) = self.prior();
         let line = |sign: char, value: &Value| {
-            // `to_approve` finds secrets by the path in a patch operation.
+            // Wrap the value in a patch operation, because `to_approve` recognises secrets by its
+            // path.
             let path = format!("/{}", field.replace('.', "/"));
             let operation = to_approve(&json!({"op": "replace", "path": path, "value": readable(value)}));
             format!("{sign}{}: {}\n", field.escape_debug(), operation["value"])
@@ -121,9 +122,8 @@ impl FieldChange {
         removed.into_iter().chain(added).collect()
     }
 
-    /// Adds the JSON patch operations for this change.
-    /// The patch fails if the order of a list has changed.
-    /// A forward patch also fails if somebody else has changed the value.
+    /// Adds the JSON patch operations for this change or its undo. The patch fails if the order of
+    /// a list has changed. Except in an undo, it also fails if somebody else has changed the value.
     fn operations(&self, back: bool, operations: &mut Vec<Value>) {
         // A JSON patch cannot create parent objects, so the new value includes the missing ones.
         let (way, missing) = self.way.split_at(self.way.len().min(self.there + 1));

@@ -1,6 +1,6 @@
 //! Counts the pods that the steps of a runbook affect, for approvers and for the policy.
 
-use ledger::{Blast, ObjectRef, PodChange};
+use ledger::{BlastRadius, ObjectRef, PodChange};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The pods that `set`, `delete` and `exec` steps affect. Catalogue actions count their own pods.
@@ -19,7 +19,7 @@ pub struct Impact {
 }
 
 impl Impact {
-    pub fn add_to(&self, blast: &mut Blast) {
+    pub fn add_to(&self, blast: &mut BlastRadius) {
         let count = |pods: u64| u32::try_from(pods).unwrap_or(u32::MAX);
         let scaled: u64 = self.replicas.values().map(|(from, to)| to.abs_diff(*from)).sum();
         if scaled > 0 && self.pods.is_empty() && blast.pods == 0 {

@@ -47,7 +47,7 @@ impl Runbook {
             about: text(&self.about),
             targets: Targets {
                 kinds: leak([text(&kind)]),
-                refusal: text(&format!("does not fit {}", self.name)),
+                refusal: text(&format!("cannot be the target of {}", self.name)),
                 many: self.many,
             },
             parameters: Vec::leak(parameters),
@@ -76,7 +76,8 @@ impl Action for RunbookAction {
     fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
         for one in self.runbook.parameters.iter().filter(|one| one.kind == Accepts::Text) {
             let text = parameters[&one.name].as_str().unwrap_or_default();
-            // The name of a Kubernetes Secret is not confidential.
+            // Accept parameters whose name ends with `secret`. They contain the name of a
+            // Kubernetes Secret, which is not confidential.
             let is_secret =
                 is_secret_field(&one.name) && !one.name.ends_with("secret") && !is_no_secret(text);
             if is_secret || hide(text) != text {
@@ -191,7 +192,10 @@ mod tests {
         assert_eq!(read("team == data", true).unwrap(), "team=data");
         assert!(read("a,../b", true).is_err() && read("team=a&limit=1", true).is_err());
         let found = read("deploy/x", false).unwrap_err();
-        assert_eq!(found, "a Deployment does not fit kafka-scale-out; this works on KafkaNodePools");
+        assert_eq!(
+            found,
+            "a Deployment cannot be the target of kafka-scale-out; this works on KafkaNodePools"
+        );
     }
 
     #[test]

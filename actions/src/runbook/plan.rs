@@ -8,22 +8,22 @@ use super::scope::{Binding, VariableScope, reference_of};
 use super::secret::MaskedValue;
 use super::{Precondition, Runbook, Statement, change};
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, chosen, counted, loss};
-use crate::cluster::{ClusterError, DOES_NOT_EXIST, Verb};
+use crate::cluster::{ClusterError, Verb};
 use crate::objects::text;
 use crate::shorten::cut;
 use futures::future::BoxFuture;
 use ledger::{
-    Blast, Condition, Flow, Formula, ObjectRef, Plan, Risk, Step, Target, UndoWhen, Verify, has_placeholder,
-    placeholder,
+    BlastRadius, Condition, Flow, Formula, ObjectRef, Plan, Risk, Step, Target, UndoWhen, Verify,
+    has_placeholder, no_value, placeholder,
 };
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum duration of one step in seconds: half a year.
-const LONGEST_S: f64 = 183.0 * 86_400.0;
+const MAX_STEP_S: f64 = 183.0 * 86_400.0;
 const MAX_STEPS: usize = 2_000;
 /// How many seconds the runner waits for a cluster that does not respond.
-const PATIENCE_S: u32 = 300;
+const UNREACHABLE_TIMEOUT_S: u32 = 300;
 
 /// The expected state of an object after the steps that are already planned.
 #[derive(Clone)]
@@ -64,13 +64,13 @@ struct Assignment<'a> {
 pub struct Planner<'a> {
     pub runbook: &'a Runbook,
     pub scope: VariableScope<'a>,
-    /// The expected objects. The keys contain no uid.
+    /// The expected state of objects after the steps planned so far, by references without uid.
     pub drafts: BTreeMap<ObjectRef, ExpectedObject>,
     /// True if the API server can test the next change with a dry run.
     /// After a wait, the state of the cluster is unknown.
     /// In a `for each`, only the changes of the first item are tested.
     pub can_dry_run: bool,
-    pub blast: Blast,
+    pub blast: BlastRadius,
     pub impact: Impact,
     /// Names of the step results that later steps can use.
     pub answers: BTreeSet<String>,
@@ -83,22 +83,22 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         scope: VariableScope::new(context),
         drafts: BTreeMap::new(),
         can_dry_run: true,
-        blast: Blast::default(),
+        blast: BlastRadius::default(),
         impact: Impact::default(),
         answers: BTreeSet::new(),
         may_fail: 0,
     };
-    planner.parameters(definition);
-    let target = planner.target().await?;
-    planner.before().await?;
-    let mut planned = planner.walk(&runbook.steps).await?;
+    planner.bind_parameters(definition);
+    let target = planner.bind_target().await?;
+    planner.check_preconditions().await?;
+    let mut planned = planner.plan_statements(&runbook.steps).await?;
     if !planned.iter().any(|one| one.acts) {
         return Err(PlanError::Nothing("the runbook would change nothing".into()));
     }
     if let Some(time) = &runbook.lasts {
         loss::check_temporary(&planner.blast).map_err(PlanError::Invalid)?;
         let condition = Condition::Live { until: None, fails: None, show: None };
-        planned.push(PlannedStep::new(wait(condition, planner.seconds(time).await?)));
+        planned.push(PlannedStep::new(wait_step(condition, planner.seconds(time).await?)));
     }
     let undo = match (&runbook.lasts, runbook.undo_on_failure) {
         (Some(_), _) => UndoWhen::Always,
@@ -118,8 +118,9 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         parameters: context.parameters.clone(),
         summary: summary(&runbook.about, &target.name, &definition.choices(context.parameters)),
         target,
-        // Leave the version empty, so the runner plans again before the first step (G3).
-        // The plan also depends on other objects and on queries.
+        // Leave the resourceVersion empty, so that the runner always plans again before the first
+        // step (G3). The target's version would not cover the other objects and queries that a
+        // runbook reads.
         resource_version: String::new(),
         steps: all.steps,
         diff: all.diff,
@@ -134,7 +135,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
             reads: planner.scope.reads,
             each: false,
         },
-        verify: Verify { conditions: Vec::new(), within_s: PATIENCE_S },
+        verify: Verify { conditions: Vec::new(), within_s: UNREACHABLE_TIMEOUT_S },
     })
 }
 
@@ -147,7 +148,7 @@ fn summary(about: &str, target: &str, choices: &str) -> String {
 }
 
 impl Planner<'_> {
-    fn parameters(&mut self, definition: &Definition) {
+    fn bind_parameters(&mut self, definition: &Definition) {
         for (declared, parameter) in self.runbook.parameters.iter().zip(definition.parameters) {
             let given = &self.scope.context.parameters[parameter.key()];
             let value = match &parameter.kind {
@@ -163,7 +164,7 @@ impl Planner<'_> {
 
     /// Reads the target and binds its variable.
     /// Returns the target, with its uid if it is a single object.
-    async fn target(&mut self) -> Result<Target> {
+    async fn bind_target(&mut self) -> Result<Target> {
         let (asked, cluster) = (self.scope.context.target, self.scope.context.cluster);
         // Require a namespace. Without one, a selector would find objects in all namespaces.
         if asked.namespace.is_none() && cluster.kind_of(&self.runbook.kind).await?.namespaced {
@@ -187,17 +188,18 @@ impl Planner<'_> {
         Ok(target)
     }
 
-    async fn before(&mut self) -> Result<()> {
-        for one in &self.runbook.before {
-            match one {
+    async fn check_preconditions(&mut self) -> Result<()> {
+        for precondition in &self.runbook.before {
+            match precondition {
                 Precondition::Let(name, formula) => {
                     let bound = self.scope.bound(formula).await?;
                     self.scope.bind(name, bound);
                 }
                 Precondition::When(formula, why) => {
                     if !self.is_true(formula).await? {
-                        let why =
-                            why.clone().unwrap_or_else(|| format!("this must be true first: {formula}"));
+                        let why = why.clone().unwrap_or_else(|| {
+                            format!("a precondition of the runbook is not met: {formula}")
+                        });
                         return Err(PlanError::Invalid(why));
                     }
                 }
@@ -211,7 +213,10 @@ impl Planner<'_> {
         value.as_bool().ok_or_else(|| PlanError::Invalid(format!("{formula} is neither true nor false")))
     }
 
-    fn walk<'s>(&'s mut self, statements: &'s [Statement]) -> BoxFuture<'s, Result<Vec<PlannedStep>>> {
+    fn plan_statements<'s>(
+        &'s mut self,
+        statements: &'s [Statement],
+    ) -> BoxFuture<'s, Result<Vec<PlannedStep>>> {
         Box::pin(async move {
             let mut planned = Vec::new();
             for statement in statements {
@@ -220,15 +225,16 @@ impl Planner<'_> {
                         let bound = self.scope.bound(formula).await?;
                         self.scope.bind(name, bound);
                     }
-                    Statement::Set(fields) => planned.extend(self.set(fields).await?),
+                    Statement::Set(fields) => planned.extend(self.plan_set(fields).await?),
                     Statement::Wait { time, until, fails, show } => {
-                        let (until, fails) = (self.fold(until).await?, self.fold(fails).await?);
+                        let (until, fails) =
+                            (self.fold_optional(until).await?, self.fold_optional(fails).await?);
                         let show = match show {
                             Some(show) => Some(self.scope.fold(show).await?),
                             None => None,
                         };
                         let condition = Condition::Live { until, fails, show };
-                        planned.push(PlannedStep::new(wait(condition, self.seconds(time).await?)));
+                        planned.push(PlannedStep::new(wait_step(condition, self.seconds(time).await?)));
                         self.can_dry_run = false;
                     }
                     Statement::Approve { groups, within, show } => {
@@ -247,13 +253,13 @@ impl Planner<'_> {
                     Statement::NoUndo => planned.push(PlannedStep::new(Step::NoUndo)),
                     Statement::If(condition, steps) => {
                         if self.is_true(condition).await? {
-                            planned.extend(self.walk(steps).await?);
+                            planned.extend(self.plan_statements(steps).await?);
                         }
                     }
-                    Statement::OnStop(when, steps) => planned.extend(self.on_stop(when, steps).await?),
+                    Statement::OnStop(when, steps) => planned.extend(self.plan_on_stop(when, steps).await?),
                     Statement::Each { name, items, at_once, may_fail, steps } => {
                         self.may_fail = self.may_fail.max(*may_fail);
-                        planned.extend(self.each(name, items, *at_once, steps).await?);
+                        planned.extend(self.plan_for_each(name, items, *at_once, steps).await?);
                     }
                     Statement::Call { name, arguments, binds } => {
                         planned.extend(self.call(name, arguments, binds.as_deref()).await?);
@@ -269,12 +275,17 @@ impl Planner<'_> {
         })
     }
 
-    /// Plans the cleanup steps for a run that ends early. Later steps ignore their changes.
-    async fn on_stop(&mut self, when: &Option<Formula>, steps: &[Statement]) -> Result<Option<PlannedStep>> {
-        let when = self.fold(when).await?;
+    /// Plans the cleanup steps (`on stop`) for a run that ends early. Their changes do not affect
+    /// the planning of later steps.
+    async fn plan_on_stop(
+        &mut self,
+        when: &Option<Formula>,
+        steps: &[Statement],
+    ) -> Result<Option<PlannedStep>> {
+        let when = self.fold_optional(when).await?;
         let drafts = self.drafts.clone();
         let can_dry_run = std::mem::replace(&mut self.can_dry_run, false);
-        let planned = self.walk(steps).await?;
+        let planned = self.plan_statements(steps).await?;
         (self.drafts, self.can_dry_run) = (drafts, can_dry_run);
         let diff = planned.iter().map(|one| one.diff.as_str()).collect();
         let steps: Vec<Step> = planned.into_iter().map(|one| one.step).collect();
@@ -294,7 +305,10 @@ impl Planner<'_> {
                 _ => continue,
             };
             if !self.scope.context.cluster.may_do(verb, object, part).await? {
-                let message = format!("`on stop` would {verb} {} {}", object.kind, object.name);
+                let message = format!(
+                    "the runbook's `on stop` block needs permission to {verb} {} {}",
+                    object.kind, object.name
+                );
                 return Err(ClusterError::Forbidden { message }.into());
             }
         }
@@ -304,74 +318,44 @@ impl Planner<'_> {
     /// Plans a `for each` in groups of `at_once` items.
     /// In each group, the first step of all items comes first, then their second step.
     /// The items of a group therefore wait at the same time.
-    async fn each(
+    async fn plan_for_each(
         &mut self,
         name: &str,
         items: &Formula,
         at_once: u32,
         steps: &[Statement],
     ) -> Result<Vec<PlannedStep>> {
-        let items: Vec<(String, Binding)> = match self.scope.bound(items).await? {
-            Binding::Objects(all) => {
-                let item = |(value, object): (Value, ObjectRef)| {
-                    (object.name.clone(), Binding::Object(value, object))
-                };
-                all.into_iter().map(item).collect()
-            }
-            Binding::Value(MaskedValue { value: Value::Array(all), shown }) => {
-                let item = |(index, value): (usize, Value)| {
-                    let shown = shown.get(index).cloned().unwrap_or_default();
-                    let name = shown.as_str().or(shown["name"].as_str());
-                    let label = name.map_or_else(|| shown.to_string(), str::to_string);
-                    (label, Binding::Value(MaskedValue { value, shown }))
-                };
-                all.into_iter().enumerate().map(item).collect()
-            }
-            _ => return Err(PlanError::Invalid(format!("{items} is not a list"))),
-        };
+        let items = labelled_items(self.scope.bound(items).await?)
+            .ok_or_else(|| PlanError::Invalid(format!("{items} is not a list")))?;
         let mut planned = Vec::new();
         for round in items.chunks(at_once.max(1) as usize) {
             let mut lists = Vec::new();
             for (label, item) in round {
                 self.scope.bind(name, item.clone());
-                let mut steps = self.walk(steps).await?;
+                let mut steps = self.plan_statements(steps).await?;
                 for one in &mut steps {
                     one.items = vec![label.clone()];
                     if let Step::OnHost { at_once: beside, .. } = &mut one.step {
                         *beside = at_once;
                     }
                 }
-                lists.push(steps.into_iter());
+                lists.push(steps);
                 self.can_dry_run = false;
             }
-            loop {
-                // Collect the next step of each item.
-                let mut row: Vec<PlannedStep> = Vec::new();
-                for one in lists.iter_mut().filter_map(Iterator::next) {
-                    let alone = match row.last_mut() {
-                        Some(last) => last.join(one),
-                        None => Some(one),
-                    };
-                    row.extend(alone);
-                }
-                if row.is_empty() {
-                    break;
-                }
-                planned.extend(row);
-            }
+            planned.extend(interleave(lists));
         }
         Ok(planned)
     }
 
     /// Plans a `set` step: `set(pool.spec.replicas: 5, pool.spec.roles: ["broker"])`.
-    async fn set(&mut self, fields: &[(Formula, Formula)]) -> Result<Vec<PlannedStep>> {
+    async fn plan_set(&mut self, fields: &[(Formula, Formula)]) -> Result<Vec<PlannedStep>> {
         let Some((first, _)) = fields.first() else { return Ok(Vec::new()) };
         let (value, object) = self.scope.object(split_path(first).0).await?;
         let assignments = self.assignments(fields).await?;
         let named = ObjectRef { uid: None, ..object.clone() };
         // Accept a missing object after a wait, because it may exist by then.
         if value.is_null() && self.can_dry_run && !self.drafts.contains_key(&named) {
-            return Err(PlanError::Invalid(format!("{} {} {DOES_NOT_EXIST}", object.kind, object.name)));
+            return Err(PlanError::NotFound(format!("{} {} does not exist", object.kind, object.name)));
         }
         let draft = self.drafts.entry(named).or_insert_with(|| ExpectedObject {
             now: value,
@@ -379,8 +363,8 @@ impl Planner<'_> {
             changes: Vec::new(),
         });
         let can_dry_run = self.can_dry_run && draft.changes.is_empty() && !draft.is_new;
-        // Check for losses only in StatefulSets and Nodes.
-        // If a runbook sets the reclaim policy of a volume, the deletion of the volume is intended.
+        // Check for lost data or pods only in StatefulSets and Nodes. Skip volumes, because a
+        // runbook that changes their reclaim policy intends to delete them.
         let before = matches!(object.kind.as_str(), "StatefulSet" | "Node").then(|| draft.now.clone());
         let changes = draft.apply(assignments)?;
         let (is_new, seen) = (draft.is_new, draft.now.clone());
@@ -435,7 +419,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    async fn fold(&mut self, formula: &Option<Formula>) -> Result<Option<Formula>> {
+    async fn fold_optional(&mut self, formula: &Option<Formula>) -> Result<Option<Formula>> {
         match formula {
             Some(formula) => self.scope.fold(formula).await.map(Some),
             None => Ok(None),
@@ -449,13 +433,55 @@ impl Planner<'_> {
 
     pub async fn seconds(&mut self, time: &Formula) -> Result<u32> {
         let seconds =
-            self.scope.value(time).await?.as_f64().filter(|seconds| (1.0..=LONGEST_S).contains(seconds));
+            self.scope.value(time).await?.as_f64().filter(|seconds| (1.0..=MAX_STEP_S).contains(seconds));
         let wrong = || PlanError::Invalid(format!("{time} is not a time from 1s to 183d"));
         seconds.map(|seconds| seconds as u32).ok_or_else(wrong)
     }
 }
 
-fn wait(condition: Condition, within_s: u32) -> Step {
+/// Returns each item of a list with the label that people see, or `None` if `list` is not a list.
+fn labelled_items(list: Binding) -> Option<Vec<(String, Binding)>> {
+    match list {
+        Binding::Objects(all) => {
+            let item =
+                |(value, object): (Value, ObjectRef)| (object.name.clone(), Binding::Object(value, object));
+            Some(all.into_iter().map(item).collect())
+        }
+        Binding::Value(MaskedValue { value: Value::Array(all), shown }) => {
+            let item = |(index, value): (usize, Value)| {
+                let shown = shown.get(index).cloned().unwrap_or_default();
+                let name = shown.as_str().or(shown["name"].as_str());
+                let label = name.map_or_else(|| shown.to_string(), str::to_string);
+                (label, Binding::Value(MaskedValue { value, shown }))
+            };
+            Some(all.into_iter().enumerate().map(item).collect())
+        }
+        _ => None,
+    }
+}
+
+/// Returns the first step of each list, then the second step of each list, and so on.
+/// Joins steps at the same position if [`PlannedStep::join`] allows it.
+fn interleave(lists: Vec<Vec<PlannedStep>>) -> Vec<PlannedStep> {
+    let mut lists: Vec<_> = lists.into_iter().map(Vec::into_iter).collect();
+    let mut planned = Vec::new();
+    loop {
+        let mut row: Vec<PlannedStep> = Vec::new();
+        for step in lists.iter_mut().filter_map(Iterator::next) {
+            let unjoined = match row.last_mut() {
+                Some(last) => last.join(step),
+                None => Some(step),
+            };
+            row.extend(unjoined);
+        }
+        if row.is_empty() {
+            return planned;
+        }
+        planned.extend(row);
+    }
+}
+
+fn wait_step(condition: Condition, within_s: u32) -> Step {
     Step::Wait { conditions: vec![condition], within_s }
 }
 
@@ -476,24 +502,24 @@ const RESERVED_KEY_ERROR: &str = "a value contains the key '$', which runbooks c
 /// Only a literal `null` may become null, because null in a patch deletes the field.
 pub fn require_value(folded: Formula, formula: &Formula) -> Result<Value> {
     if folded == Formula::Value(Value::Null) && folded != *formula {
-        return Err(PlanError::Invalid(format!("{formula} is missing")));
+        return Err(PlanError::Invalid(no_value(formula)));
     }
-    body(folded).map_err(PlanError::Invalid)
+    with_placeholders(folded).map_err(PlanError::Invalid)
 }
 
-/// Converts a formula to a value with placeholders.
-/// Fails on data with the key `$`, so that no object in the cluster can inject a formula.
-fn body(formula: Formula) -> Result<Value, String> {
+/// Converts a formula to the JSON body of a step, with placeholders for live values. Refuses data
+/// with the placeholder key `$`, so that no object in the cluster can inject a formula.
+fn with_placeholders(formula: Formula) -> Result<Value, String> {
     match formula {
         Formula::Value(value) | Formula::Secret(value) if has_placeholder(&value) => {
             Err(RESERVED_KEY_ERROR.into())
         }
         Formula::Value(value) => Ok(value),
-        Formula::List(items) => items.into_iter().map(body).collect(),
+        Formula::List(items) => items.into_iter().map(with_placeholders).collect(),
         Formula::Object(fields) => {
             let field = |(key, item): (String, Formula)| match key.as_str() {
                 "$" => Err(RESERVED_KEY_ERROR.into()),
-                _ => Ok((key, body(item)?)),
+                _ => Ok((key, with_placeholders(item)?)),
             };
             fields.into_iter().map(field).collect()
         }

@@ -50,8 +50,8 @@ impl PlannedStep {
         }
     }
 
-    /// Merges the next step into this one if both are drains, pauses or `no_undo`.
-    /// Returns the next step if it cannot be merged.
+    /// Merges the next step into this one if both are drains, both are pauses, or both are
+    /// `no_undo`. Otherwise returns the next step unchanged.
     pub fn join(&mut self, next: PlannedStep) -> Option<PlannedStep> {
         match (&mut self.step, &next.step) {
             (Step::Drain { nodes, within_s }, Step::Drain { nodes: more, within_s: longer }) => {

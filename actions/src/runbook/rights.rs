@@ -147,8 +147,8 @@ impl RunbookRights {
         }
         let has = |wanted: &str, key: &Formula| *key == Formula::Value(wanted.into());
         let Some(kind) = self.kind_of(object) else { return };
-        // A change of a subresource needs these permissions too.
-        // At the end, the runner patches the object to release its ownership of the fields.
+        // Even a change of a subresource needs `get` and `patch` on the object itself. At the end
+        // of the run, the runner patches the object to release its ownership of the fields.
         self.add(&kind, &[Get, Patch]);
         if keys.last().is_some_and(|key| has("status", key)) {
             self.add_part(&kind, "/status", &[Patch]);

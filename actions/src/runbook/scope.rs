@@ -7,7 +7,7 @@ use crate::objects::{masked, pods_of, pods_with, text};
 use crate::secret::HIDDEN;
 use crate::{live, policy};
 use futures::future::BoxFuture;
-use ledger::{Formula, LiveValues, Meaning, ObjectRef, Read};
+use ledger::{Formula, LiveValues, Meaning, ObjectRef, Read, no_value};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,13 +103,13 @@ impl<'a> VariableScope<'a> {
     pub async fn text(&mut self, formula: &Formula) -> Result<String> {
         match self.value(formula).await? {
             Value::String(text) if !text.is_empty() => Ok(text),
-            Value::Null => Err(PlanError::Invalid(format!("{formula} is missing"))),
+            Value::Null => Err(PlanError::Invalid(no_value(formula))),
             _ => Err(PlanError::Invalid(format!("{formula} is not a text"))),
         }
     }
 
-    /// Replaces the variables in a formula by their values, and marks secrets.
-    /// The result depends only on the live state when the step runs.
+    /// Replaces the variables in a formula by their values, and marks secrets. Only the parts that
+    /// read live state remain to be evaluated during the run.
     pub async fn fold(&mut self, formula: &Formula) -> Result<Formula> {
         let resolved = self.resolve(formula).await?;
         let folded = resolved.fold(&|name| self.meaning(name)).map_err(PlanError::Invalid)?;

@@ -18,8 +18,8 @@ impl MaskedValue {
         MaskedValue { shown: value.clone(), value }
     }
 
-    /// Returns true if the value contains no secret.
-    /// Secrets that still have their field names do not count, because Petrel masks them later.
+    /// Returns true if the value needs no mark as a secret. A secret that still has its field name
+    /// needs none, because Petrel masks it later by that name.
     pub fn is_open(&self) -> bool {
         !has_text(&self.value) || self.value == self.shown || masked(&self.value) == self.shown
     }
@@ -34,8 +34,8 @@ pub fn has_text(value: &Value) -> bool {
     }
 }
 
-/// Marks each text in a value that people must not see. Marking a whole object as secret would not
-/// hide its fields, because masking leaves objects such as `secretKeyRef` visible.
+/// Marks each secret string in a value separately. Marking a whole object would not hide its
+/// fields, because masking leaves objects such as `secretKeyRef` visible.
 fn marked_value(known: MaskedValue) -> Formula {
     if known.is_open() {
         return Formula::Value(known.value);

@@ -1,7 +1,7 @@
 //! Replaces `$name` in PromQL queries and service addresses by values.
 //! Values are escaped, so they cannot change the surrounding query or address (G12).
 
-use ledger::{Formula, FormulaOperation};
+use ledger::{Formula, FormulaOperation, no_value};
 use serde_json::Value;
 
 pub type ValueLookup<'a> = &'a dyn Fn(&str) -> Option<Value>;
@@ -84,7 +84,7 @@ fn name(text: &str) -> Option<(&str, &str)> {
 fn value(name: &str, values: ValueLookup<'_>) -> Result<Value, String> {
     match values(name) {
         None => Err(format!("${name} is not defined")),
-        Some(Value::Null) => Err(format!("{name} is missing")),
+        Some(Value::Null) => Err(no_value(name)),
         Some(Value::Array(_) | Value::Object(_)) => Err(format!("${name} must be a text or a number")),
         Some(value) => Ok(value),
     }
@@ -152,7 +152,7 @@ mod tests {
         let found = promql("up > $x", &with("5 or up")).unwrap_err();
         assert_eq!(found, "$x is not a number, so it needs quotes: \"$x\"");
         assert_eq!(promql("up{a='$y'}", &with(1)).unwrap_err(), "$y is not defined");
-        assert_eq!(promql("up{a='$x'}", &with(Value::Null)).unwrap_err(), "x is missing");
+        assert_eq!(promql("up{a='$x'}", &with(Value::Null)).unwrap_err(), no_value("x"));
         assert!(promql("up{a=`$x`}", &with("a")).is_err());
     }
 

@@ -5,13 +5,14 @@ use super::attempt::recorded_why;
 use super::effect::ChangeEvidence;
 use super::question::PEOPLE_DECIDE_WITHIN;
 use crate::objects::redact;
-use crate::runner::attempt::{Attempt, ObjectState, StepResult, pace};
+use crate::runner::attempt::{Attempt, ObjectState, StepResult, UndoReason, backoff};
 use crate::runner::effect::{Intent, StepOutcome};
-use crate::runner::hold::{Exit, Result};
+use crate::runner::lease::{Exit, Result};
 use crate::runner::{effect, messages};
 use jiff::Timestamp;
 use ledger::{
-    Asks, Ended, Flow, GivenChoice, Item, ObjectRef, Phase, RunChoice, Step, StepRecord, StepState, UndoWhen,
+    Asks, Ended, Flow, GivenChoice, Item, ObjectRef, Phase, RunChoice, Step, StepRecord, StepState,
+    UndoCause, UndoWhen,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -19,7 +20,7 @@ use tokio::time::Instant;
 
 impl Attempt<'_> {
     /// Executes the steps that are not done yet. Returns the reason if the undo steps must run now.
-    pub async fn act(&mut self) -> Result<Option<String>> {
+    pub async fn act(&mut self) -> Result<Option<UndoReason>> {
         let plan = self.plan();
         for (index, step) in (0..).zip(&plan.steps) {
             let record = self.record(Phase::Act, index).cloned();
@@ -27,7 +28,8 @@ impl Attempt<'_> {
             let step = resolved.as_deref().unwrap_or(step);
             let taken = match record.as_ref().map(|record| record.state) {
                 Some(StepState::Done | StepState::Skipped) => continue,
-                // The state is `Intended` if a worker crashed while it skipped the step.
+                // Also skip a step in the state `Intended`: an earlier worker may have crashed
+                // while skipping it.
                 None | Some(StepState::Intended)
                     if item_failed(&plan.steps, &plan.flow, &self.records, index) =>
                 {
@@ -48,7 +50,10 @@ impl Attempt<'_> {
                             .await?;
                         continue;
                     }
-                    Some(given) => return Ok(Some(messages::chosen("undone", &given))),
+                    Some(given) => {
+                        let text = messages::chosen("undone", &given);
+                        return Ok(Some(UndoReason { cause: UndoCause::Other, text }));
+                    }
                     None => recorded(record.as_ref()),
                 },
                 None => match &resolved {
@@ -57,9 +62,9 @@ impl Attempt<'_> {
                 },
             };
             if taken != StepResult::Done
-                && let Some(because) = self.not_done(index, taken).await?
+                && let Some(reason) = self.not_done(index, taken).await?
             {
-                return Ok(Some(because));
+                return Ok(Some(reason));
             }
         }
         Ok(None)
@@ -78,22 +83,18 @@ impl Attempt<'_> {
         })
     }
 
-    /// Decides how the run continues after a step that failed or was cancelled.
-    /// Returns a reason if the undo steps must run, and `None` if the next step can run.
-    /// The error ends or pauses the run.
-    async fn not_done(&mut self, index: u32, taken: StepResult) -> Result<Option<String>> {
+    /// Decides how the run continues after a failed or cancelled step. Returns the reason for an
+    /// undo, or `None` to continue with the next step. An `Err` ends or pauses the run.
+    async fn not_done(&mut self, index: u32, taken: StepResult) -> Result<Option<UndoReason>> {
         let plan = self.plan();
         let can_undo = !plan.undoable(&self.records).is_empty();
         let by = match &taken {
             StepResult::Cancelled(by) => Some(by.clone()),
-            _ => self.hold.cancelled(),
+            _ => self.lease.cancelled(),
         };
         if let Some(by) = by {
             return match plan.flow.undo != UndoWhen::Asked && can_undo {
-                true => {
-                    let by = self.name_of(&by).await;
-                    Ok(Some(format!("cancelled by {by}")))
-                }
+                true => Ok(Some(UndoReason::cancelled(&self.name_of(&by).await))),
                 false => Err(cancelled(self, &by).await),
             };
         }
@@ -102,21 +103,22 @@ impl Attempt<'_> {
         }
         let (StepResult::Failed(why)
         | StepResult::Unknown(why)
-        | StepResult::Moved(why)
+        | StepResult::Conflict(why)
         | StepResult::Denied(why)) = &taken
         else {
             return Ok(None);
         };
         if plan.flow.undo != UndoWhen::Asked && can_undo {
-            return Ok(Some(format!("step {} failed: {}", index + 1, why.trim_end_matches('.'))));
+            let text = format!("step {} failed: {}", index + 1, why.trim_end_matches('.'));
+            return Ok(Some(UndoReason { cause: UndoCause::Other, text }));
         }
         let failed_at = self.record(Phase::Act, index).and_then(|record| record.ended_at);
         let until = failed_at.map(|at| at + PEOPLE_DECIDE_WITHIN);
         let asks = match &taken {
             // A denial is final. Otherwise, the requester could ask until somebody approves.
             StepResult::Denied(why) => can_undo.then(|| Asks::Denied { why: redact(why) }),
-            // If the run has changed nothing yet, do not offer a retry: a new request does the
-            // same.
+            // Offer a retry only if the run has already changed something. Otherwise people can
+            // simply make a new request.
             _ => {
                 messages::has_changed(&plan.steps, &self.records).then(|| Asks::Failure { why: redact(why) })
             }
@@ -140,15 +142,15 @@ impl Attempt<'_> {
     /// Retries while others change the object at the same time.
     /// Before the first change of the run, each attempt also checks the plan.
     async fn first(&mut self, index: u32, step: &Step) -> Result<StepResult> {
-        let give_up = Instant::now() + self.patience();
+        let give_up = Instant::now() + self.cluster_timeout();
         let is_first = !self.has_tried_a_change(Some(index)) && (index == 0 || step.is_change());
         let mut intended = false;
-        let mut pace = pace();
+        let mut backoff = backoff();
         loop {
             let seen = if is_first {
                 Box::pin(self.before_first(index, step, intended)).await?
             } else {
-                if let Some(by) = self.hold.cancelled() {
+                if let Some(by) = self.lease.cancelled() {
                     return Ok(StepResult::Cancelled(by));
                 }
                 let seen = match self.read(step).await? {
@@ -156,7 +158,7 @@ impl Attempt<'_> {
                     ObjectState::Missing => None,
                     ObjectState::Unreadable(why) => return self.give_up(index, why).await,
                 };
-                if let Some(by) = self.hold.cancelled() {
+                if let Some(by) = self.lease.cancelled() {
                     return Ok(StepResult::Cancelled(by));
                 }
                 if let Some(why) = unusable(step, seen.as_ref()) {
@@ -170,10 +172,10 @@ impl Attempt<'_> {
                 return Box::pin(self.resume(index, step)).await;
             }
             match self.first_try(Phase::Act, index, step, seen.as_ref()).await? {
-                StepResult::Moved(_) if is_first || Instant::now() < give_up => {
-                    self.hold.pause(pace.next()).await?;
+                StepResult::Conflict(_) if is_first || Instant::now() < give_up => {
+                    self.lease.pause(backoff.next()).await?;
                 }
-                StepResult::Moved(why) => return self.give_up(index, why).await,
+                StepResult::Conflict(why) => return self.give_up(index, why).await,
                 taken => return Ok(taken),
             }
         }
@@ -222,8 +224,7 @@ async fn cancelled(attempt: &Attempt<'_>, by: &ledger::Actor) -> Exit {
 /// Returns the stored outcome of a step that did not succeed.
 fn recorded(record: Option<&StepRecord>) -> StepResult {
     let why = recorded_why(record);
-    let is_denied =
-        record.is_some_and(|record| record.outcome.as_ref().is_some_and(|it| it["isDenied"] == true));
+    let is_denied = record.and_then(StepOutcome::of).is_some_and(|outcome| outcome.is_denied);
     match record.map(|record| record.state) {
         _ if is_denied => StepResult::Denied(why),
         Some(StepState::Unknown) => StepResult::Unknown(why),
@@ -250,8 +251,8 @@ pub(super) fn item_failed(steps: &[Step], flow: &Flow, records: &[StepRecord], i
     items.peek().is_some() && items.all(|item| has_ended(steps, flow, records, item, index))
 }
 
-/// Returns true if the drain at `index` must leave out a node, because all items that drain this
-/// node have ended. [`item_failed`] then skips the later steps of these items.
+/// Returns true if the drain step at `index` must leave out a node, because all `for each` items
+/// for that node have ended early. [`item_failed`] skips their later steps.
 pub(super) fn is_left_out(
     steps: &[Step],
     flow: &Flow,
@@ -259,7 +260,7 @@ pub(super) fn is_left_out(
     index: u32,
     node: &ObjectRef,
 ) -> bool {
-    // An item has no cordon step if its node was cordoned already.
+    // Match the item by name too, because it has no cordon step if its node was already cordoned.
     let has_node = |item: &Item| {
         item.name == node.name || item.steps.iter().any(|step| *step < index && cordons(steps, *step, node))
     };
@@ -267,8 +268,8 @@ pub(super) fn is_left_out(
     items.peek().is_some() && items.all(|item| has_ended(steps, flow, records, item, index))
 }
 
-/// Returns true if an item takes no part in the step `index` and in all later steps. An item ends
-/// after a failed step, and at a drain whose cordon a person has skipped.
+/// Returns true if a `for each` item has ended early, at or before the step `index`. An item ends
+/// after one of its steps fails, or at its drain if a person skipped the cordon.
 fn has_ended(steps: &[Step], flow: &Flow, records: &[StepRecord], item: &Item, index: u32) -> bool {
     let misses_cordon = |drain: u32| {
         let Some(Step::Drain { nodes, .. }) = steps.get(drain as usize) else { return false };
@@ -280,8 +281,9 @@ fn has_ended(steps: &[Step], flow: &Flow, records: &[StepRecord], item: &Item, i
         || item.steps.iter().any(|step| *step <= index && misses_cordon(*step))
 }
 
-/// Returns true if each change after a drain belongs to an item that has a drain. Any other change
-/// could rely on all nodes being empty. The drain must then fail instead of leaving out a node.
+/// Returns true if it is safe to leave a node out of a drain step. That is the case if every later
+/// change belongs to a `for each` item with a drain. Any other change could rely on all nodes being
+/// empty.
 fn only_draining_items_follow(steps: &[Step], flow: &Flow, drain: u32) -> bool {
     let is_drain = |step: &u32| matches!(steps.get(*step as usize), Some(Step::Drain { .. }));
     let items = flow.items.iter().filter(|item| item.steps.iter().any(is_drain));
@@ -301,8 +303,8 @@ fn was_skipped(records: &[StepRecord], index: u32) -> bool {
         .any(|record| (record.phase, record.index, record.state) == (Phase::Act, index, StepState::Skipped))
 }
 
-/// Returns true if the run continues although this step of an item failed.
-/// Counts only the items that failed up to this step, so that every worker decides the same.
+/// Returns true if the run tolerates the failure of this step of a `for each` item. Counts only
+/// failures up to this step, so that every worker reaches the same decision.
 fn may_fail(flow: &Flow, records: &[StepRecord], index: u32) -> bool {
     let failed = flow
         .items

@@ -1,16 +1,17 @@
 //! One attempt to execute a run: its phases, and the records of its steps.
 
 use super::condition::VerifyOutcome;
-use super::hold::RunLease;
+use super::lease::RunLease;
 use super::worker::Runner;
 use crate::cluster::{Cluster, ClusterError};
 use crate::runner::effect::{Intent, StepOutcome};
-use crate::runner::hold::{Exit, Pace, Result};
+use crate::runner::lease::{Backoff, Exit, Result};
 use crate::runner::{effect, messages};
 use crate::{catalogue, identity, trace, watcher};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Claim, Ended, NOT_UNDONE_YET, Phase, Plan, Request, Step, StepRecord, StepState, UndoWhen,
+    Actor, CANCELLED_BY, Claim, Ended, NOT_UNDONE_YET, Phase, Plan, Request, Step, StepRecord, StepState,
+    UndoCause, UndoWhen,
 };
 use serde_json::Value;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -19,44 +20,44 @@ use tokio::time::Instant;
 
 /// Maximum number of attempts. If more are needed, the run probably crashes its workers.
 const MAX_ATTEMPTS: u32 = 30;
-/// Maximum number of attempts by replicas that do not know the cluster of a run.
-/// Until then, another replica can continue the run, because its configuration may be newer.
+/// Maximum number of attempts at a run whose cluster is not in the replica's configuration. The
+/// retries give a replica with a newer configuration the chance to take the run.
 const MAX_ATTEMPTS_WITHOUT_CLUSTER: u32 = 8;
 /// Maximum time to wait for a cluster that does not respond.
 /// After that time, the run ends, so that the requester learns about the problem.
-const LONGEST_PATIENCE: Duration = Duration::from_secs(300);
+const MAX_CLUSTER_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum time to wait for a cluster at the end of a temporary change or a drill.
 /// Such a change must not stay because of an outage (G6).
-const PATIENCE_AT_THE_END: Duration = Duration::from_secs(24 * 3600);
+const REQUIRED_UNDO_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Returns the delays between retries.
-pub(super) fn pace() -> Pace {
-    Pace::new(Duration::from_millis(50), Duration::from_secs(2))
+pub(super) fn backoff() -> Backoff {
+    Backoff::new(Duration::from_millis(50), Duration::from_secs(2))
 }
 
 pub(super) struct Attempt<'a> {
     pub runner: &'a Runner,
-    pub hold: &'a RunLease,
+    pub lease: &'a RunLease,
     pub claim: &'a Claim,
-    /// The cluster, which Petrel calls with its own account. See [`Attempt::of_requester`].
+    /// The cluster, which Petrel calls with its own account. See [`Attempt::cluster_as_requester`].
     pub cluster: Cluster,
     /// The stored records of all steps, from all attempts.
     pub records: Vec<StepRecord>,
     /// True after the undo steps have begun.
     pub is_undoing: bool,
-    /// True if the cluster did not answer before verification gave up. The undo then does not wait
-    /// for the cluster to return, so it leaves the change in place. The change may be good.
+    /// True if verification gave up because the cluster did not respond. The change may be good, so
+    /// the undo does not wait for the cluster to return.
     pub has_lost_cluster: AtomicBool,
 }
 
-/// The outcome of a step. All except `Moved` and `Cancelled` are stored.
+/// The outcome of a step. All except `Conflict` and `Cancelled` are stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum StepResult {
     Done,
     /// The change has not happened and will not happen.
     Failed(String),
     /// The change did not happen, because somebody else changed the object first.
-    Moved(String),
+    Conflict(String),
     /// Nobody can find out whether the change happened.
     Unknown(String),
     /// People refused to approve the rest of the plan.
@@ -71,11 +72,36 @@ impl StepResult {
         match self {
             StepResult::Done => None,
             StepResult::Failed(why)
-            | StepResult::Moved(why)
+            | StepResult::Conflict(why)
             | StepResult::Unknown(why)
             | StepResult::Denied(why) => Some(why),
             StepResult::Cancelled(by) => Some(format!("cancelled by {by}")),
         }
+    }
+}
+
+/// Why a run undoes its changes. The runner decides by `cause`, and people read `text`.
+pub(super) struct UndoReason {
+    pub cause: UndoCause,
+    pub text: String,
+}
+
+impl UndoReason {
+    pub fn cancelled(by: &str) -> UndoReason {
+        UndoReason { cause: UndoCause::Cancelled, text: format!("{CANCELLED_BY}{by}") }
+    }
+
+    /// Returns the reason of an undo that an earlier worker began. During an upgrade, that worker
+    /// may have stored only the text.
+    fn stored(cause: Option<UndoCause>, text: Option<&str>) -> UndoReason {
+        let text = text.unwrap_or("verification failed");
+        let cause = cause.unwrap_or_else(|| match text {
+            messages::TIME_IS_OVER => UndoCause::TimeIsOver,
+            _ if text.starts_with(CANCELLED_BY) => UndoCause::Cancelled,
+            _ if text.starts_with("verification ") => UndoCause::VerificationFailed,
+            _ => UndoCause::Other,
+        });
+        UndoReason { cause, text: text.into() }
     }
 }
 
@@ -88,11 +114,11 @@ pub(super) enum ObjectState {
 }
 
 /// Executes all remaining phases of a run, and stores its result.
-pub(super) async fn execute(runner: &Runner, hold: &RunLease, claim: &Claim) -> Exit {
+pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) -> Exit {
     let ended = match runner.clusters.get(&claim.plan.target.cluster) {
         _ if claim.run.attempt > MAX_ATTEMPTS => {
             let why = match catalogue::action(&claim.plan.action) {
-                Some(_) => format!("{MAX_ATTEMPTS} attempts at this run did not finish"),
+                Some(_) => format!("Petrel tried {MAX_ATTEMPTS} times and could not finish this run"),
                 None => format!("no replica of Petrel knows the action {}", claim.plan.action),
             };
             never_continued(claim, &why, "Petrel's log has the reason. Check the target by hand.")
@@ -101,14 +127,14 @@ pub(super) async fn execute(runner: &Runner, hold: &RunLease, claim: &Claim) -> 
             let records = claim.steps.clone();
             let has_lost_cluster = AtomicBool::new(false);
             let mut attempt =
-                Attempt { runner, hold, claim, cluster, records, is_undoing: false, has_lost_cluster };
+                Attempt { runner, lease, claim, cluster, records, is_undoing: false, has_lost_cluster };
             match attempt.execute().await {
                 Ok(ended) => ended,
                 Err(exit) => return exit,
             }
         }
         Err(error) if claim.run.attempt <= MAX_ATTEMPTS_WITHOUT_CLUSTER => {
-            tracing::warn!(%error, "leaving the run to a replica that knows its cluster");
+            tracing::warn!(%error, "this replica cannot use the run's cluster; leaving the run to another replica");
             return Exit::Left;
         }
         Err(error) => {
@@ -116,7 +142,7 @@ pub(super) async fn execute(runner: &Runner, hold: &RunLease, claim: &Claim) -> 
             never_continued(claim, &error.to_string(), next)
         }
     };
-    match hold.write(|| runner.ledger.end_run(hold.fence(), &ended, Timestamp::now())).await {
+    match lease.write(|| runner.ledger.end_run(lease.fence(), &ended, Timestamp::now())).await {
         Ok(request) => {
             trace::ended(request.state);
             Exit::Ended(ended)
@@ -147,7 +173,7 @@ impl<'a> Attempt<'a> {
         let exit = self.phases().await.unwrap_or_else(|early| early);
         let Exit::Ended(ended) = exit else { return Err(exit) };
         let ended = Box::pin(self.settle(ended)).await?;
-        // Do this before `disown` removes the field manager that identifies this change.
+        // Store the versions before `disown` removes the field manager that identifies this change.
         Box::pin(self.keep_versions()).await;
         self.disown(&ended).await?;
         Ok(ended)
@@ -188,29 +214,33 @@ impl<'a> Attempt<'a> {
         if run.phase == Phase::Verify && run.verified {
             return self.verify_again().await;
         }
-        let because = match run.phase {
+        let reason = match run.phase {
             Phase::Act => Box::pin(self.act()).await?,
-            Phase::Undo => Some(run.undo_because.clone().unwrap_or_else(|| "verification failed".into())),
+            Phase::Undo => Some(UndoReason::stored(run.undo_cause, run.undo_because.as_deref())),
             Phase::Verify | Phase::Stop | Phase::Done => None,
         };
-        let because = match because {
-            Some(because) => because,
+        let reason = match reason {
+            Some(reason) => reason,
             None => match Box::pin(self.verify()).await? {
                 // Somebody may have ended the temporary change early.
                 VerifyOutcome::Holds | VerifyOutcome::Cancelled(_) if self.is_temporary() => {
-                    messages::TIME_IS_OVER.into()
+                    UndoReason { cause: UndoCause::TimeIsOver, text: messages::TIME_IS_OVER.into() }
                 }
                 VerifyOutcome::Holds => return self.verified().await,
-                VerifyOutcome::Fails(because) => because,
+                VerifyOutcome::Fails(why) => UndoReason {
+                    cause: UndoCause::VerificationFailed,
+                    text: messages::not_verified(self.plan(), why),
+                },
                 VerifyOutcome::Unknown(why) => return Ok(Exit::Ended(Ended::Unknown(why))),
                 VerifyOutcome::Reverted(tool) if self.plan().undoable(&self.records).len() <= 1 => {
                     return Ok(Exit::Ended(Ended::Failed(messages::reverted(tool))));
                 }
-                VerifyOutcome::Reverted(tool) => messages::reverted(tool),
+                VerifyOutcome::Reverted(tool) => {
+                    UndoReason { cause: UndoCause::Other, text: messages::reverted(tool) }
+                }
                 // The fault of a drill is undone even if somebody cancels the run.
                 VerifyOutcome::Cancelled(by) if self.plan().fault().is_some() => {
-                    let by = self.name_of(&by).await;
-                    format!("cancelled by {by}")
+                    UndoReason::cancelled(&self.name_of(&by).await)
                 }
                 VerifyOutcome::Cancelled(by) => {
                     let by = self.name_of(&by).await;
@@ -219,7 +249,7 @@ impl<'a> Attempt<'a> {
                 }
             },
         };
-        Box::pin(self.undo(because)).await
+        Box::pin(self.undo(reason)).await
     }
 
     /// Returns the name of the person behind an identity, or else the identity itself.
@@ -249,13 +279,13 @@ impl<'a> Attempt<'a> {
         &self.claim.plan
     }
 
-    /// Returns how long to wait for a cluster that does not respond.
-    /// Petrel waits as long as verification may take, up to a limit, because a Job can take a day.
-    pub fn patience(&self) -> Duration {
+    /// Returns how long to wait for a cluster that does not respond. Normally this is the plan's
+    /// time limit for verification, but at most [`MAX_CLUSTER_TIMEOUT`].
+    pub fn cluster_timeout(&self) -> Duration {
         if self.must_undo() {
-            return PATIENCE_AT_THE_END;
+            return REQUIRED_UNDO_TIMEOUT;
         }
-        Duration::from_secs(u64::from(self.plan().verify.within_s)).min(LONGEST_PATIENCE)
+        Duration::from_secs(u64::from(self.plan().verify.within_s)).min(MAX_CLUSTER_TIMEOUT)
     }
 
     /// Returns true while the run removes a temporary change or a drill, which must not stay (G6).
@@ -263,9 +293,9 @@ impl<'a> Attempt<'a> {
         self.is_undoing && (self.is_temporary() || self.plan().fault().is_some())
     }
 
-    /// Returns true if a call that has failed since `began` is worth another attempt.
-    /// The undo of a temporary change or a drill is also retried after brief refusals, such as
-    /// during a token rotation.
+    /// Returns true if a call that has been failing since `began` should be retried. The undo of a
+    /// temporary change or a drill also retries refusals for a while, because a token rotation can
+    /// cause them.
     pub fn may_retry(&self, error: &ClusterError, began: Instant) -> bool {
         let is_refusal = matches!(error, ClusterError::Forbidden { .. } | ClusterError::Invalid { .. });
         // Count the time of earlier workers too, so that restarts do not delay the call for help.
@@ -285,14 +315,15 @@ impl<'a> Attempt<'a> {
     /// Returns the cluster with the requester's permissions, for plans and their steps.
     /// To read back, verify and undo, Petrel uses its own account.
     /// Petrel must be able to restore the previous state if the requester has lost the permission.
-    pub fn of_requester(&self) -> Result<Cluster, ClusterError> {
+    pub fn cluster_as_requester(&self) -> Result<Cluster, ClusterError> {
         identity::cluster_for(&self.request().ask.person, &self.runner.policy.current(), &self.cluster)
     }
 
     /// Returns true if a step of this run, other than `except`, has tried to change something.
     pub fn has_tried_a_change(&self, except: Option<u32>) -> bool {
         self.records.iter().any(|record| {
-            // A step without an intent failed before the checks for the first change (G2, G3).
+            // A failed step without a stored intent has changed nothing, because it failed in the
+            // checks before the first change (G2, G3).
             let has_intent = record.intent.as_object().is_some_and(|intent| !intent.is_empty());
             record.phase == Phase::Act
                 && Some(record.index) != except
@@ -305,15 +336,15 @@ impl<'a> Attempt<'a> {
     /// Reads the step's object. Waits while the cluster does not respond.
     pub async fn read(&self, step: &Step) -> Result<ObjectState> {
         let Some(object) = step.object() else { return Ok(ObjectState::Missing) };
-        let (began, mut pace, mut has_waited) = (Instant::now(), pace(), false);
+        let (began, mut backoff, mut has_waited) = (Instant::now(), backoff(), false);
         let is_lost = self.is_undoing && self.has_lost_cluster.load(Relaxed);
-        let patience = if is_lost { Duration::ZERO } else { self.patience() };
+        let cluster_timeout = if is_lost { Duration::ZERO } else { self.cluster_timeout() };
         let state = loop {
-            self.hold.go_on()?;
+            self.lease.ensure_active()?;
             match self.cluster.get(object).await {
                 Ok(seen) => break ObjectState::Object(seen),
                 Err(ClusterError::NotFound { .. }) => break ObjectState::Missing,
-                Err(error) if self.may_retry(&error, began) && began.elapsed() < patience => {
+                Err(error) if self.may_retry(&error, began) && began.elapsed() < cluster_timeout => {
                     if std::mem::replace(&mut has_waited, true) {
                         tracing::debug!(%error, "still waiting for the cluster");
                     } else if self.must_undo() {
@@ -321,7 +352,7 @@ impl<'a> Attempt<'a> {
                     } else {
                         tracing::warn!(%error, "waiting for the cluster");
                     }
-                    self.hold.pause(pace.next()).await?;
+                    self.lease.pause(backoff.next()).await?;
                 }
                 Err(error) => break ObjectState::Unreadable(error.to_string()),
             }
@@ -344,8 +375,8 @@ impl<'a> Attempt<'a> {
     /// Stores the intent of a step, and returns the stored time.
     pub async fn intend(&mut self, phase: Phase, index: u32, intent: &Intent) -> Result<Timestamp> {
         let intent = serde_json::to_value(intent).unwrap_or_default();
-        let (ledger, fence, now) = (&self.runner.ledger, self.hold.fence(), now());
-        self.hold.write(|| ledger.intend_step(fence, phase, index, &intent, now)).await?;
+        let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
+        self.lease.write(|| ledger.intend_step(fence, phase, index, &intent, now)).await?;
         let (state, outcome, ended_at) = (StepState::Intended, None, None);
         self.set_record(StepRecord { phase, index, state, intent, outcome, intended_at: now, ended_at });
         Ok(now)
@@ -378,7 +409,7 @@ impl<'a> Attempt<'a> {
                 (StepState::Failed, StepOutcome { is_denied: true, ..StepOutcome::because(why) })
             }
             StepResult::Unknown(why) => (StepState::Unknown, StepOutcome::because(why)),
-            StepResult::Moved(_) | StepResult::Cancelled(_) => return Ok(()),
+            StepResult::Conflict(_) | StepResult::Cancelled(_) => return Ok(()),
         };
         tracing::info!(step = index, ?taken, "a step has ended");
         self.finish(phase, index, state, &outcome).await
@@ -393,8 +424,8 @@ impl<'a> Attempt<'a> {
         outcome: &StepOutcome,
     ) -> Result<()> {
         let outcome = serde_json::to_value(outcome).unwrap_or_default();
-        let (ledger, fence, now) = (&self.runner.ledger, self.hold.fence(), now());
-        self.hold.write(|| ledger.finish_step(fence, phase, index, state, &outcome, now)).await?;
+        let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
+        self.lease.write(|| ledger.finish_step(fence, phase, index, state, &outcome, now)).await?;
         let mut records = self.records.iter_mut();
         if let Some(record) = records.find(|record| (record.phase, record.index) == (phase, index)) {
             (record.state, record.outcome, record.ended_at) = (state, Some(outcome), Some(now));
@@ -405,8 +436,8 @@ impl<'a> Attempt<'a> {
     /// Stores that a step ended before its change was sent.
     pub async fn end_untried(&mut self, index: u32, state: StepState, why: &str) -> Result<()> {
         let outcome = serde_json::to_value(StepOutcome::because(why)).unwrap_or_default();
-        let (ledger, fence, now) = (&self.runner.ledger, self.hold.fence(), now());
-        self.hold.write(|| ledger.end_untried_step(fence, index, state, &outcome, now)).await?;
+        let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
+        self.lease.write(|| ledger.end_untried_step(fence, index, state, &outcome, now)).await?;
         let (intent, outcome, ended_at) = (Value::Null, Some(outcome), Some(now));
         self.set_record(StepRecord {
             phase: Phase::Act,
@@ -423,8 +454,7 @@ impl<'a> Attempt<'a> {
     /// Returns when this run last changed the cluster, by this machine's clock.
     pub fn last_change(&self) -> Option<Timestamp> {
         let done = self.records.iter().filter(|record| record.state == StepState::Done);
-        let at = |record: &StepRecord| record.outcome.as_ref()?.get("at")?.as_str()?.parse().ok();
-        done.filter_map(at).max()
+        done.filter_map(|record| StepOutcome::of(record)?.at).max()
     }
 
     /// Returns how long verification may take without progress.
@@ -433,16 +463,16 @@ impl<'a> Attempt<'a> {
     }
 }
 
-/// Returns the current time in microseconds, as the database stores it.
-/// A person's answer refers to a step by this time, so both must be equal.
+/// Returns the current time at the database's precision of microseconds. People's answers identify
+/// a step by its time, so the time in memory must equal the stored time.
 pub(super) fn now() -> Timestamp {
     ledger::to_the_microsecond(Timestamp::now())
 }
 
 /// Returns why an earlier worker could not complete a step.
 pub(super) fn recorded_why(record: Option<&StepRecord>) -> String {
-    let why = record.and_then(|record| record.outcome.as_ref()?.get("why")?.as_str());
-    why.unwrap_or("an earlier worker stopped at this step").to_string()
+    let why = record.and_then(|record| StepOutcome::of(record)?.why);
+    why.unwrap_or_else(|| "an earlier worker stopped at this step".into())
 }
 
 /// Returns true if a retry may succeed after this error.
@@ -451,5 +481,23 @@ pub(super) fn is_transient(error: &ClusterError) -> bool {
         ClusterError::Unreachable { .. } | ClusterError::Open { .. } | ClusterError::Other { .. } => true,
         ClusterError::Conflict { reason, .. } => reason == "Conflict",
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_undo_that_the_previous_version_began_keeps_its_cause() {
+        for (text, cause) in [
+            ("the time of the temporary change is over", UndoCause::TimeIsOver),
+            ("cancelled by bob", UndoCause::Cancelled),
+            ("verification failed, time is up: 1 of 2 pods ready", UndoCause::VerificationFailed),
+            ("step 2 failed: verification failed", UndoCause::Other),
+        ] {
+            assert_eq!(UndoReason::stored(None, Some(text)).cause, cause);
+            assert_eq!(UndoReason::stored(Some(UndoCause::Other), Some(text)).cause, UndoCause::Other);
+        }
     }
 }

@@ -21,7 +21,7 @@ pub(super) enum VerifyOutcome {
 
 /// The result of checking a condition once.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Holding {
+pub(super) enum ConditionState {
     Holds,
     /// The condition does not hold yet. The text describes the progress.
     Waiting(String),
@@ -31,13 +31,13 @@ pub(super) enum Holding {
     Inconclusive(String),
 }
 
-use Holding::{Fails, Holds, Inconclusive, Waiting};
+use ConditionState::{Fails, Holds, Inconclusive, Waiting};
 
-impl Holding {
+impl ConditionState {
     /// Combines the results of two conditions that must both be true. Returns the worse one.
-    pub fn worse(self, other: Holding) -> Holding {
-        fn rank(holding: &Holding) -> u8 {
-            match holding {
+    pub fn worse(self, other: ConditionState) -> ConditionState {
+        fn rank(state: &ConditionState) -> u8 {
+            match state {
                 Holds => 0,
                 Waiting(_) => 1,
                 Inconclusive(_) => 2,
@@ -48,7 +48,7 @@ impl Holding {
     }
 
     /// Hides secrets in the text, which can contain messages of controllers and field values.
-    pub fn without_secrets(self) -> Holding {
+    pub fn without_secrets(self) -> ConditionState {
         match self {
             Holds => Holds,
             Waiting(words) => Waiting(redact(&words)),
@@ -59,21 +59,24 @@ impl Holding {
 }
 
 /// Facts about this run's last changes, to tell whether a status may predate those changes.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct LastWrites<'a> {
+#[derive(Debug)]
+pub(super) struct LastWrites {
     /// Seconds since the last change.
     pub ago_s: i64,
     /// See [`StepOutcome::exceeded`](super::effect::StepOutcome).
-    pub exceeded: Option<&'a str>,
+    pub exceeded: Option<String>,
 }
 
-/// Checks a condition that depends only on its object.
-/// `seen` is `None` if the object does not exist.
-/// For `NotCrashLooping`, this only checks that the workload exists.
-/// The module `pods` does the rest. Without `written`, the status counts as current.
-pub(super) fn look(condition: &Condition, seen: Option<&Value>, written: Option<LastWrites<'_>>) -> Holding {
+/// Checks a condition against its object, which is `None` if it does not exist. For
+/// `NotCrashLooping`, checks only that the workload exists; the module `pods` checks its pods. If
+/// `written` is `None`, assumes that the object's status is up to date.
+pub(super) fn look(
+    condition: &Condition,
+    seen: Option<&Value>,
+    written: Option<&LastWrites>,
+) -> ConditionState {
     let Some(object) = object_of(condition) else {
-        return Inconclusive("this condition needs more than one object".into());
+        return Inconclusive("Petrel cannot check this condition on a single object".into());
     };
     let same = seen.filter(|seen| object.uid.is_none() || object.uid.as_deref() == uid(seen));
     if matches!(condition, Condition::Gone { .. }) {
@@ -126,7 +129,7 @@ pub fn trouble(object: &ObjectRef, seen: Option<&Value>) -> Option<String> {
     }
 }
 
-fn missing(condition: &Condition, object: &ObjectRef, replaced: bool) -> Holding {
+fn missing(condition: &Condition, object: &ObjectRef, replaced: bool) -> ConditionState {
     let what = format!("{} {}", object.kind, object.name);
     match (condition, replaced) {
         // If the object was deleted, its fault is gone too.
@@ -139,7 +142,7 @@ fn missing(condition: &Condition, object: &ObjectRef, replaced: bool) -> Holding
     }
 }
 
-fn gone(object: &ObjectRef, seen: Option<&Value>) -> Holding {
+fn gone(object: &ObjectRef, seen: Option<&Value>) -> ConditionState {
     match seen {
         None => Holds,
         Some(seen) if seen.pointer("/metadata/deletionTimestamp").is_some() => {
@@ -149,15 +152,15 @@ fn gone(object: &ObjectRef, seen: Option<&Value>) -> Holding {
     }
 }
 
-fn field(seen: &Value, pointer: &str, equals: &Value) -> Holding {
+fn field(seen: &Value, pointer: &str, equals: &Value) -> ConditionState {
     let value = seen.pointer(pointer).unwrap_or(&Value::Null);
     if value == equals { Holds } else { Waiting(format!("{pointer} is {value}, not {equals}")) }
 }
 
-/// Checks whether the autoscaler's controller has read a metric.
-/// For up to 15 s after a change, the condition still describes the earlier spec.
-/// Autoscalers have no generation before Kubernetes 1.37, so compare the metrics in the status.
-fn scaling(seen: &Value) -> Holding {
+/// Checks whether an autoscaler works with its current metrics. After a change, `ScalingActive`
+/// describes the old spec for up to 15 s, and Kubernetes before 1.37 does not show that. So this
+/// also compares the metrics in the status with the spec.
+fn scaling(seen: &Value) -> ConditionState {
     let late = seen.pointer("/status/observedGeneration").is_some() && !observed(seen);
     match status_condition(seen, "ScalingActive") {
         Some(_) if late => Waiting("waiting for the autoscaler to see the change".into()),
@@ -205,7 +208,7 @@ fn is_true(condition: &Value) -> bool {
     text(condition, "/status") == Some("True")
 }
 
-fn replicas(seen: &Value, count: i64) -> Holding {
+fn replicas(seen: &Value, count: i64) -> ConditionState {
     let wanted = seen.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
     if wanted != count {
         return Fails(format!(
@@ -227,7 +230,7 @@ fn replicas(seen: &Value, count: i64) -> Holding {
     }
 }
 
-fn job(seen: &Value) -> Holding {
+fn job(seen: &Value) -> ConditionState {
     if let Some(failed) = status_condition(seen, "Failed").filter(|condition| is_true(condition)) {
         let why = [text(failed, "/reason"), text(failed, "/message")];
         let why = why.into_iter().flatten().collect::<Vec<_>>().join(": ");
@@ -243,10 +246,9 @@ fn job(seen: &Value) -> Holding {
     Waiting(format!("job: {active} active, {succeeded} succeeded"))
 }
 
-/// Checks whether a rollout is complete.
-/// If pods get the new template only after people act, it is enough that all pods are ready.
-/// Paused workloads and the strategy `OnDelete` wait for people in this way.
-fn rollout(kind: &str, seen: &Value, written: Option<LastWrites<'_>>) -> Holding {
+/// Checks whether a rollout is complete. Paused workloads and those with the strategy `OnDelete` do
+/// not replace their pods, so for them it is enough that all pods are ready.
+fn rollout(kind: &str, seen: &Value, written: Option<&LastWrites>) -> ConditionState {
     if !observed(seen) {
         return Waiting("waiting for the controller to see the change".into());
     }
@@ -258,7 +260,7 @@ fn rollout(kind: &str, seen: &Value, written: Option<LastWrites<'_>>) -> Holding
     }
 }
 
-fn deployment(seen: &Value, written: Option<LastWrites<'_>>) -> Holding {
+fn deployment(seen: &Value, written: Option<&LastWrites>) -> ConditionState {
     let wanted = seen.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
     let (updated, all, available) = (
         number(seen, "/status/updatedReplicas"),
@@ -288,19 +290,18 @@ fn deployment(seen: &Value, written: Option<LastWrites<'_>>) -> Holding {
     }
 }
 
-/// Returns true if an exceeded deadline belongs to the rollout that this run started.
-/// The controller keeps the condition of the previous rollout until the new one makes progress.
-/// The controller measures the time since the last progress, which may be before this run's change.
-/// Therefore, `observedGeneration` does not show to which rollout the condition belongs.
-/// `lastTransitionTime` does not show it either, because it stays the same after another failure.
-fn is_of_our_rollout(exceeded: &Value, seen: &Value, written: Option<LastWrites<'_>>) -> bool {
+/// Returns true if an exceeded progress deadline belongs to this run's rollout, and not to an
+/// earlier one. The controller keeps the old condition until the new rollout makes progress.
+/// Neither `observedGeneration` nor `lastTransitionTime` tells the two apart.
+fn is_of_our_rollout(exceeded: &Value, seen: &Value, written: Option<&LastWrites>) -> bool {
     written.is_none_or(|written| {
         written.ago_s >= number(seen, "/spec/progressDeadlineSeconds")
-            && (written.exceeded.is_none() || written.exceeded != text(exceeded, "/lastUpdateTime"))
+            && (written.exceeded.is_none()
+                || written.exceeded.as_deref() != text(exceeded, "/lastUpdateTime"))
     })
 }
 
-fn stateful_set(seen: &Value) -> Holding {
+fn stateful_set(seen: &Value) -> ConditionState {
     let wanted = seen.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
     let (ready, updated) = (number(seen, "/status/readyReplicas"), number(seen, "/status/updatedReplicas"));
     if ready < wanted {
@@ -316,7 +317,7 @@ fn stateful_set(seen: &Value) -> Holding {
     }
 }
 
-fn daemon_set(seen: &Value) -> Holding {
+fn daemon_set(seen: &Value) -> ConditionState {
     let (wanted, updated, available) = (
         number(seen, "/status/desiredNumberScheduled"),
         number(seen, "/status/updatedNumberScheduled"),

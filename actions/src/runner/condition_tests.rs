@@ -5,7 +5,7 @@ fn object(kind: &str) -> ObjectRef {
     ObjectRef { uid: Some("u1".into()), ..ObjectRef::new("apps/v1", kind, Some("shop"), "checkout") }
 }
 
-fn look(condition: &Condition, seen: Option<&Value>) -> Holding {
+fn look(condition: &Condition, seen: Option<&Value>) -> ConditionState {
     super::look(condition, seen, None)
 }
 
@@ -13,7 +13,7 @@ fn workload(generation: i64, spec: Value, status: Value) -> Value {
     json!({"metadata": {"uid": "u1", "generation": generation}, "spec": spec, "status": status})
 }
 
-fn waiting(text: &str) -> Holding {
+fn waiting(text: &str) -> ConditionState {
     Waiting(text.into())
 }
 
@@ -73,7 +73,8 @@ fn an_exceeded_deadline_fails_only_the_rollout_that_exceeded_it() {
         ("its time began with the rollout before ours", None, 20, "10:20", false),
     ];
     for (what, exceeded, ago_s, updated_at, fails) in table {
-        let found = super::look(&condition, Some(&seen(updated_at)), Some(LastWrites { ago_s, exceeded }));
+        let written = LastWrites { ago_s, exceeded: exceeded.map(String::from) };
+        let found = super::look(&condition, Some(&seen(updated_at)), Some(&written));
         assert_eq!(matches!(found, Fails(_)), fails, "{what}: {found:?}");
     }
     assert!(matches!(look(&condition, Some(&seen("10:00"))), Fails(_)), "nobody changed it");

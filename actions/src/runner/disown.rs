@@ -3,9 +3,9 @@
 
 use crate::cluster::ClusterError;
 use crate::runner::attempt::{Attempt, is_transient};
-use crate::runner::hold::{Pace, Result};
+use crate::runner::lease::{Backoff, Result};
 use futures::{StreamExt, TryStreamExt, stream};
-use ledger::{Ended, ObjectRef, Plan, Step};
+use ledger::{Ended, ObjectRef, Plan, RunFailure, Step};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -17,7 +17,9 @@ impl Attempt<'_> {
     /// Gives up ownership of the changed fields. A failure here does not change the run's result.
     /// Call this before the result is stored, so that another worker repeats it after a crash.
     pub async fn disown(&self, ended: &Ended) -> Result<()> {
-        if self.last_change().is_none() && !matches!(ended, Ended::Unknown(_)) {
+        if self.last_change().is_none()
+            && !matches!(ended, Ended::Unknown(_) | Ended::With(RunFailure::UndoFailed, _))
+        {
             return Ok(());
         }
         let give_up = Instant::now() + WITHIN;
@@ -27,18 +29,18 @@ impl Attempt<'_> {
     }
 
     async fn disown_one(&self, object: &ObjectRef, created: bool, give_up: Instant) -> Result<()> {
-        let mut pace = Pace::new(Duration::from_millis(5), Duration::from_millis(500));
+        let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(500));
         loop {
-            self.hold.ours()?;
+            self.lease.ensure_held()?;
             match self.cluster.disown(object, created).await {
                 Ok(()) | Err(ClusterError::NotFound { .. }) => return Ok(()),
                 Err(error) if is_transient(&error) && Instant::now() < give_up => {
-                    self.hold.pause(pace.next()).await?;
+                    self.lease.pause(backoff.next()).await?;
                 }
                 Err(error) => {
                     tracing::warn!(
                         %error, object.kind, object.name,
-                        "cannot give up the fields that this run changed: a server-side apply may conflict with petrel"
+                        "cannot remove Petrel from the object's managedFields; a later server-side apply may report a conflict"
                     );
                     return Ok(());
                 }

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
 use crate::objects::{pods_to_move, text};
 use crate::runner::attempt::{Attempt, StepResult, is_transient};
-use crate::runner::hold::{Pace, Result};
+use crate::runner::lease::{Backoff, Result};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use ledger::{ObjectRef, Step, StepState};
@@ -27,21 +27,22 @@ impl Attempt<'_> {
         nodes: &[ObjectRef],
         until: Timestamp,
     ) -> Result<StepResult> {
-        let mut pace = Pace::new(Duration::from_millis(500), Duration::from_secs(5));
+        let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
         let (mut all, mut shown) = (0, String::new());
         let (mut first, mut is_first) = (BTreeSet::new(), true);
-        let must_stop = || self.hold.go_on().is_err() || self.hold.cancelled().is_some();
+        let must_stop = || self.lease.ensure_active().is_err() || self.lease.cancelled().is_some();
         loop {
             let found = match schedulable(cluster, nodes, &must_stop).await {
                 Ok(None) => evict(cluster, nodes, &mut first, is_first, &must_stop).await,
-                // Evicted pods could return to the node, and be evicted again and again.
+                // Fail if a node is no longer cordoned. Evicted pods could return to it, and the
+                // drain would never end.
                 Ok(Some(name)) => {
                     return Ok(StepResult::Failed(format!("node {name} is no longer cordoned")));
                 }
                 Err(error) => Err(error),
             };
-            self.hold.go_on()?;
-            if let Some(by) = self.hold.cancelled() {
+            self.lease.ensure_active()?;
+            if let Some(by) = self.lease.cancelled() {
                 return Ok(StepResult::Cancelled(by));
             }
             is_first &= found.is_err();
@@ -58,11 +59,11 @@ impl Attempt<'_> {
                 return Ok(StepResult::Failed(format!("time is up: {line}")));
             }
             if line != shown {
-                let (ledger, fence) = (&self.runner.ledger, self.hold.fence());
-                self.hold.write(|| ledger.progress(fence, &line, until)).await?;
+                let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
+                self.lease.write(|| ledger.progress(fence, &line, until)).await?;
                 shown = line;
             }
-            self.hold.pause(pace.next()).await?;
+            self.lease.pause(backoff.next()).await?;
         }
     }
 
@@ -114,14 +115,11 @@ async fn schedulable(
     Ok(None)
 }
 
-/// Evicts the pods that disruption budgets allow to evict now.
-/// Returns how many pods are left, and how many evictions the budgets refused.
-/// Returns no names, because some readers of the request may not see the pods' namespaces (G13).
+/// Evicts as many pods as the disruption budgets allow now. Returns the numbers of remaining pods
+/// and of refused evictions, but no names (G13). Stops early if `must_stop` returns true.
 ///
-/// `first` contains the uids of the pods that the first call has found. Later calls ignore other
-/// pods that tolerate a cordon, because their controllers would create them on the node again.
-///
-/// Stops early if `must_stop` returns true. The result is then incomplete.
+/// Pods that tolerate a cordon come back after an eviction. So later calls evict them only if the
+/// first call recorded their uids in `first`.
 async fn evict(
     cluster: &Cluster,
     nodes: &[ObjectRef],
@@ -155,7 +153,8 @@ async fn evict(
     let mut evictions = evictions.buffer_unordered(AT_ONCE);
     while let Some(evicted) = evictions.next().await {
         match evicted {
-            // The pod is gone, or another one has its name.
+            // `NotFound` and `Conflict` count as success: the pod is gone, or a new pod has its
+            // name.
             Ok(()) | Err(ClusterError::NotFound { .. } | ClusterError::Conflict { .. }) => {}
             // Kubernetes deletes the pod together with its namespace.
             // `kubectl drain` waits, too.
@@ -172,7 +171,7 @@ async fn evict(
 
 /// Returns true if the scheduler can place the pod on a cordoned node.
 fn tolerates_cordon(pod: &Value) -> bool {
-    // A toleration without a key matches all keys. The same is true for the effect.
+    // A toleration without a key matches all keys, and one without an effect matches all effects.
     let is = |toleration: &Value, field: &str, value: &str| {
         ["", value].contains(&toleration[field].as_str().unwrap_or_default())
     };

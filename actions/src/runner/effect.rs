@@ -10,13 +10,13 @@
 use crate::json::items;
 use crate::objects::{STEP_ANNOTATION, quantity, revision_number};
 use jiff::Timestamp;
-use ledger::{PatchKind, Phase, Request, Step};
+use ledger::{PatchKind, Phase, Request, Step, StepRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-/// For this many seconds after a step began, a missing object proves that the step has not created
-/// it. Later, somebody may have used and removed the object.
+/// How many seconds Petrel assumes that a newly created object still exists. Within this time, a
+/// missing object proves that the step did not create it. Later, somebody may have deleted it.
 const CREATED_IS_SURELY_THERE_S: i64 = 600;
 
 /// Returns the key of a step: `<request>/<revision>/<phase>/<index>`.
@@ -25,8 +25,8 @@ pub(super) fn step_key(request: &Request, phase: Phase, index: u32) -> String {
     format!("{}/{}/{}/{index}", request.id, request.revision, phase.as_str())
 }
 
-/// The state of the object before the change, and the key of the step.
-/// Stored before the change is sent.
+/// The record that the runner stores before it sends a change: the step's key and the object's
+/// previous state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Intent {
@@ -50,7 +50,7 @@ pub(super) struct Intent {
 }
 
 impl Intent {
-    /// `seen` is the object before the change, if it exists.
+    /// Creates the intent of a step from the object before the change, if the object exists.
     pub fn new(key: String, seen: Option<&Value>) -> Intent {
         let text =
             |pointer| seen.and_then(|seen| seen.pointer(pointer)).and_then(Value::as_str).map(str::to_string);
@@ -89,8 +89,8 @@ pub(super) struct StepOutcome {
     /// When the change was read back, by this machine's clock.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub at: Option<Timestamp>,
-    /// `lastUpdateTime` of an exceeded progress deadline right after the change.
-    /// Such a deadline belongs to an earlier rollout, until the new rollout makes progress.
+    /// The `lastUpdateTime` of a progress deadline that was already exceeded right after the
+    /// change. Verification ignores this failure, because it belongs to an earlier rollout.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub exceeded: Option<String>,
     /// The output of a command on a host, without secrets.
@@ -102,8 +102,8 @@ pub(super) struct StepOutcome {
     /// True if people denied an approval.
     #[serde(skip_serializing_if = "std::ops::Not::not", default)]
     pub is_denied: bool,
-    /// True if the service shows the new setting.
-    /// Petrel can then see later whether others have changed it.
+    /// True if a `GET` of the HTTP service showed the new setting. Only then can Petrel detect
+    /// later changes by others.
     #[serde(skip_serializing_if = "std::ops::Not::not", default)]
     pub is_visible: bool,
     /// True if Petrel read the object back and found other values than the step wrote.
@@ -112,8 +112,13 @@ pub(super) struct StepOutcome {
 }
 
 impl StepOutcome {
-    /// Returns the outcome of a completed step. `seen` may already contain later changes by others.
-    /// One change raises the generation by at most one, so a higher generation belongs to others.
+    /// Reads the outcome of a record. Returns `None` if the step has not ended.
+    pub fn of(record: &StepRecord) -> Option<StepOutcome> {
+        StepOutcome::deserialize(record.outcome.as_ref()?).ok()
+    }
+
+    /// Returns the outcome of a completed step. Records a generation at most one above the previous
+    /// one, because `seen` may already contain later changes by others.
     pub fn done(intent: &Intent, seen: Option<&Value>, at: Timestamp) -> StepOutcome {
         let Some(seen) = seen else {
             return StepOutcome { uid: intent.uid.clone(), at: Some(at), ..StepOutcome::default() };
@@ -138,8 +143,9 @@ impl StepOutcome {
         }
     }
 
-    /// Like [`StepOutcome::done`], but `seen` was read some time after the change, for example
-    /// after a crash. Without a generation, only the values show later changes by others (G7).
+    /// Returns the outcome of a completed step whose object was read later, for example after a
+    /// crash. For objects without a generation, compares the values to detect later changes by
+    /// others (G7).
     pub fn read_back(step: &Step, intent: &Intent, seen: Option<&Value>, at: Timestamp) -> StepOutcome {
         let is_overwritten = matches!(step, Step::Patch { .. })
             && seen.is_some_and(|seen| generation(seen).is_none() && !has_values(step, seen));
@@ -159,8 +165,8 @@ pub(super) enum ChangeEvidence {
     Ours,
     /// The change has not happened. A retry with the current resourceVersion is safe.
     NotYet,
-    /// The object has changed, and our key is missing.
-    /// Either our change did not happen, or somebody overwrote it.
+    /// The object has changed, but lacks this step's key. Either the step's change did not happen,
+    /// or somebody overwrote it.
     Overtaken,
 }
 
@@ -195,7 +201,7 @@ pub(super) fn classify(
                 ChangeEvidence::Overtaken
             }
         }
-        // Commands are safe to repeat in the same pod.
+        // A command counts as not yet run, because repeating it in the same pod is safe.
         (Step::Exec { object, .. }, Some(seen)) if object.uid.as_deref() == uid(seen) => {
             ChangeEvidence::NotYet
         }
@@ -222,7 +228,8 @@ pub(super) fn classify(
                 ChangeEvidence::Overtaken
             }
         }
-        // The object is gone. Steps that change no single object are never read back.
+        // Only a deleted object leads here, because steps without a single object are never read
+        // back.
         _ => ChangeEvidence::Overtaken,
     }
 }
@@ -241,7 +248,7 @@ fn same_meaning(intent: &Intent, seen: &Value) -> bool {
 
 /// Returns the body to send: the body from the plan with the key, and for a patch the precondition.
 pub(super) fn body(step: &Step, intent: &Intent, resource_version: Option<&str>) -> Value {
-    // A subresource cannot contain the key.
+    // Add no step key to the change of a subresource, which cannot store that annotation.
     let (body, key) = match step {
         Step::Patch { body, .. } | Step::Create { body, .. } => (body, Some(&intent.key)),
         Step::Subresource { body, .. } => (body, None),
@@ -309,7 +316,8 @@ pub(super) fn has_some_values(step: &Step, undo: &Step, seen: &Value) -> bool {
     fn remains(seen: &Value, wrote: &Value, undo: &Value) -> bool {
         match wrote {
             Value::Object(fields) => fields.iter().any(|(name, wrote)| {
-                // `null` in a patch removes all fields below it.
+                // If the undo patch has `null` here, it removes all fields below, so it covers each
+                // of them.
                 let undo = if undo.is_null() { Some(undo) } else { undo.get(name) };
                 undo.is_some_and(|undo| remains(&seen[name], wrote, undo))
             }),
@@ -413,7 +421,7 @@ pub(super) fn unchanged_since(outcome: &StepOutcome, key: &str, seen: Option<&Va
             && !outcome.is_overwritten
             && outcome.uid.as_deref() == uid(seen)
             && outcome.generation == generation(seen)
-            // Outcomes from earlier builds have no hash.
+            // Outcomes that earlier versions of Petrel have stored contain no hash of the spec.
             && (outcome.spec.is_none() || outcome.spec == spec(seen))
             // A ConfigMap has neither a generation nor a spec, so compare its resourceVersion.
             && (outcome.generation.is_some()

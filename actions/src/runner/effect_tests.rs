@@ -299,8 +299,8 @@ fn an_edit_between_a_write_and_its_late_read_is_not_undone() {
     }
 }
 
-/// An event in the simulation of a change, whose copies arrive in any order and number.
-/// The change must happen at most once, and the runner must always see correctly whether it has.
+/// An event in a simulation in which copies of one change reach the API server in any order. The
+/// change must happen at most once, and the runner must always know whether it has happened.
 #[derive(Clone, Debug)]
 enum Event {
     /// A worker reads the object, and sends a copy if that is allowed.

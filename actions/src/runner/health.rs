@@ -1,9 +1,8 @@
 //! Checks whether a workload is healthy. Healing uses it to see whether a fix helped.
 
-use super::condition::Holding;
-use super::{condition, pods};
+use super::condition::{self, ConditionState};
 use crate::cluster::{Cluster, ClusterError, by_word};
-use crate::objects::{WORKLOADS, pods_of};
+use crate::objects::{WORKLOADS, in_trouble, pods_of};
 use ledger::{Condition, ObjectRef};
 use serde_json::Value;
 
@@ -35,13 +34,13 @@ pub async fn health(cluster: &Cluster, namespace: Option<&str>, kind: &str, name
         Ok(looked) => looked,
         Err(error) => return TargetHealth::Unknown(error.to_string()),
     };
-    if let Some(pod) = all.iter().find(|pod| pods::in_trouble(pod)) {
+    if let Some(pod) = all.iter().find(|pod| in_trouble(pod)) {
         let pod = pod["metadata"]["name"].as_str().unwrap_or("one of its pods");
         return TargetHealth::Unhealthy(format!("{pod} crash-loops or cannot pull its image"));
     }
     match condition::look(&Condition::RolloutComplete { object }, Some(&seen), None) {
-        Holding::Holds => TargetHealth::Healthy,
-        Holding::Waiting(why) | Holding::Fails(why) => TargetHealth::Unhealthy(why),
-        Holding::Inconclusive(why) => TargetHealth::Unknown(why),
+        ConditionState::Holds => TargetHealth::Healthy,
+        ConditionState::Waiting(why) | ConditionState::Fails(why) => TargetHealth::Unhealthy(why),
+        ConditionState::Inconclusive(why) => TargetHealth::Unknown(why),
     }
 }

@@ -8,8 +8,8 @@ use crate::cluster::{Cluster, ClusterError};
 use crate::helm;
 use crate::helm::{Release, Revision};
 use crate::objects::Secrets;
-use crate::runner::attempt::{Attempt, StepResult, is_transient, pace};
-use crate::runner::hold::Result;
+use crate::runner::attempt::{Attempt, StepResult, backoff, is_transient};
+use crate::runner::lease::Result;
 use http::{Method, StatusCode};
 use jiff::Timestamp;
 use ledger::{ObjectRef, Phase, Step};
@@ -29,26 +29,42 @@ enum StepInHistory {
     Changed,
 }
 
+/// What the runner knows about a step, apart from [`StepInHistory`].
+#[derive(Default)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
+struct HelmFacts {
+    /// Why the last call of `helm` did not complete the step. `None` before the first call.
+    complaint: Option<String>,
+    /// True if the step is an uninstall in the plan, and `helm` has reported an error.
+    has_uninstall_failed: bool,
+    /// True if an uninstall has begun, and has not ended.
+    is_partly_uninstalled: bool,
+    /// True if the step must not begin, because the approval has expired.
+    is_expired: bool,
+    /// True if the chart has CustomResourceDefinitions, which `helm` installs first.
+    has_definitions: bool,
+}
+
 impl Attempt<'_> {
     /// Executes a Helm step after its start was stored, or continues the step of an earlier worker.
     pub async fn helm(&self, phase: Phase, index: u32, step: &Step) -> Result<StepResult> {
         let Step::Helm { release, revision, command, chart, objects, deletes, .. } = step else {
-            return Ok(StepResult::Failed("this step is not about Helm".into()));
+            return Ok(StepResult::Failed("Petrel expected a Helm step; please report this as a bug".into()));
         };
         let key = step_key(self.request(), phase, index);
-        let mut give_up = Instant::now() + self.patience();
-        let (mut pace, mut complaint) = (pace(), None::<String>);
+        let mut give_up = Instant::now() + self.cluster_timeout();
+        let (mut backoff, mut complaint) = (backoff(), None::<String>);
         let (uninstalls, mut has_failed) = (is_uninstall(command), false);
         loop {
-            self.hold.go_on()?;
+            self.lease.ensure_active()?;
             let newest = match read(&self.cluster, release).await {
                 Ok(newest) => newest,
                 Err(error) if is_transient(&error) && Instant::now() < give_up => {
-                    self.hold.pause(pace.next()).await?;
+                    self.lease.pause(backoff.next()).await?;
                     continue;
                 }
                 Err(error) => {
-                    let why = format!("the history is not readable: {error}");
+                    let why = format!("cannot read the history of the Helm release: {error}");
                     let may_have_happened = complaint.is_some() || self.is_left_over(phase, index);
                     return Ok(if may_have_happened {
                         StepResult::Unknown(why)
@@ -57,77 +73,33 @@ impl Attempt<'_> {
                     });
                 }
             };
-            let history = match &newest {
-                // An undo step must begin with the revision that this run has created.
-                Some((newest, content))
-                    if phase == Phase::Undo && newest.number == *revision && !self.has_made(content) =>
-                {
-                    StepInHistory::Changed
-                }
-                Some((newest, _)) if phase == Phase::Undo && newest.number < *revision => StepInHistory::Done,
-                newest => look(command, &key, *revision, newest.as_ref()),
-            };
+            let history = self.step_in_history(phase, command, &key, *revision, newest.as_ref());
             // An error can contain values of the release.
             let values = [newest.as_ref().map(|(_, content)| &content.config), Some(&chart["values"])];
             let hide = |why: String| helm::for_people(&why, &Secrets::of(values.into_iter().flatten()));
-            let stays = match chart["definitions"].as_str().unwrap_or_default().trim() {
-                "" => "",
-                _ => ". The CustomResourceDefinitions of the chart may remain",
+            let facts = HelmFacts {
+                complaint: complaint.take().map(hide),
+                has_uninstall_failed: uninstalls && has_failed && phase == Phase::Act,
+                // `helm uninstall` creates no revision, so only the status of the newest revision
+                // shows that the uninstall has begun.
+                is_partly_uninstalled: uninstalls
+                    && newest.as_ref().is_some_and(|(newest, _)| newest.status == "uninstalling"),
+                is_expired: phase == Phase::Act && Timestamp::now() >= self.claim.start_by + RESCUE_WITHIN,
+                has_definitions: !chart["definitions"].as_str().unwrap_or_default().trim().is_empty(),
             };
-            // `uninstall` creates no revision, so only the status shows that it has begun.
-            let is_partly_gone =
-                uninstalls && newest.as_ref().is_some_and(|(newest, _)| newest.status == "uninstalling");
-            let partly_gone = |why: &str| StepResult::Unknown(format!("partly uninstalled: {why}"));
-            match (history, complaint.take().map(hide)) {
-                // Helm deletes the history even if a `post-delete` hook fails.
-                (StepInHistory::Done, Some(why)) if uninstalls && has_failed && phase == Phase::Act => {
-                    return Ok(partly_gone(&format!("the history is deleted, but helm failed: {why}")));
-                }
-                (StepInHistory::Done, _) => return Ok(StepResult::Done),
-                // An earlier worker may have crashed before it changed anything.
-                // Do not begin now, because the approval has expired (G2).
-                (StepInHistory::Ready, None)
-                    if phase == Phase::Act && Timestamp::now() >= self.claim.start_by + RESCUE_WITHIN =>
-                {
-                    return Ok(match is_partly_gone {
-                        true => partly_gone("helm was interrupted, and the approval has expired since"),
-                        false => StepResult::Failed(EXPIRED.into()),
-                    });
-                }
-                (StepInHistory::Ready, None) => {}
-                (StepInHistory::Ready, Some(why)) if is_partly_gone => return Ok(partly_gone(&why)),
-                (StepInHistory::Ready, Some(why)) if stays.is_empty() => return Ok(StepResult::Failed(why)),
-                (StepInHistory::Ready, Some(why)) => return Ok(StepResult::Unknown(why + stays)),
-                (StepInHistory::Failed(why), complaint) => {
-                    return Ok(StepResult::Unknown(complaint.unwrap_or(why) + stays));
-                }
-                (StepInHistory::Changed, why) => {
-                    let changed = format!("somebody else has changed release {}", release.name);
-                    return Ok(StepResult::Failed(
-                        why.map_or(changed.clone(), |why| format!("{changed}. {why}")),
-                    ));
-                }
+            if let Some(result) = result_from_history(&release.name, history, facts) {
+                return Ok(result);
             }
-            // Also undo in the requester's name. An undo applies hooks and stored manifests, which
-            // the requester may have written.
-            let account = match self.of_requester() {
+            // Run `helm` with the requester's permissions, even for an undo. An undo applies hooks
+            // and stored manifests, which the requester may have written.
+            let account = match self.cluster_as_requester() {
                 Ok(account) => account,
                 Err(error) => return Ok(StepResult::Failed(error.to_string())),
             };
-            let (hold, plurals) = (self.hold, plurals(&self.cluster, objects).await);
-            let may = |method: &Method, path: &str, body: &[u8]| match hold.ours() {
+            let (lease, plurals) = (self.lease, plurals(&self.cluster, objects).await);
+            let may = |method: &Method, path: &str, body: &[u8]| match lease.ensure_held() {
+                Ok(()) => authorize_call(release, objects, deletes, &plurals, method, path, body),
                 Err(_) => Err(StatusCode::SERVICE_UNAVAILABLE),
-                // Answer an unapproved deletion with "not found", so that `helm` continues. `helm`
-                // also tries to delete objects that the plan omits because they were already gone.
-                Ok(_)
-                    if *method == Method::DELETE && !is_approved(release, deletes, &plurals, path, body) =>
-                {
-                    Err(StatusCode::NOT_FOUND)
-                }
-                Ok(_) if *method == Method::GET || is_approved(release, objects, &plurals, path, body) => {
-                    Ok(())
-                }
-                Ok(_) => Err(StatusCode::FORBIDDEN),
             };
             let knows = |content: &Release| is_known(&self.plan().steps, content);
             let changed = helm::change(&account, &may, &knows, release, command, chart, &key).await;
@@ -137,7 +109,26 @@ impl Attempt<'_> {
                 Err(why) => Some(why),
             };
             // The change can take longer than Petrel waits for the cluster.
-            give_up = Instant::now() + self.patience();
+            give_up = Instant::now() + self.cluster_timeout();
+        }
+    }
+
+    /// Like [`look`], with the additional rules for undo steps.
+    fn step_in_history(
+        &self,
+        phase: Phase,
+        command: &[String],
+        key: &str,
+        revision: u32,
+        newest: Option<&(Revision, Release)>,
+    ) -> StepInHistory {
+        match newest.filter(|_| phase == Phase::Undo) {
+            // An undo step must begin with the revision that this run has created.
+            Some((found, content)) if found.number == revision && !self.has_made(content) => {
+                StepInHistory::Changed
+            }
+            Some((found, _)) if found.number < revision => StepInHistory::Done,
+            _ => look(command, key, revision, newest),
         }
     }
 
@@ -151,24 +142,77 @@ impl Attempt<'_> {
     }
 }
 
-/// Returns true if people have approved this revision, or if the step itself has applied it.
-/// `steps` are the steps of the plan.
+/// Returns the result of a step, or `None` if `helm` must run now.
+fn result_from_history(release: &str, history: StepInHistory, facts: HelmFacts) -> Option<StepResult> {
+    let stays =
+        if facts.has_definitions { ". The CustomResourceDefinitions of the chart may remain" } else { "" };
+    let partly_gone = |why: &str| StepResult::Unknown(format!("partly uninstalled: {why}"));
+    Some(match (history, facts.complaint) {
+        // A deleted history does not prove a successful uninstall. Helm deletes it even if a
+        // `post-delete` hook fails.
+        (StepInHistory::Done, Some(why)) if facts.has_uninstall_failed => {
+            partly_gone(&format!("helm deleted the history of the release, but then failed: {why}"))
+        }
+        (StepInHistory::Done, _) => StepResult::Done,
+        (StepInHistory::Ready, None) if !facts.is_expired => return None,
+        // Do not start `helm` after the approval has expired (G2). This can happen if an earlier
+        // worker crashed before it changed anything.
+        (StepInHistory::Ready, None) if facts.is_partly_uninstalled => {
+            partly_gone("helm was interrupted, and the approval has expired since")
+        }
+        (StepInHistory::Ready, None) => StepResult::Failed(EXPIRED.into()),
+        (StepInHistory::Ready, Some(why)) if facts.is_partly_uninstalled => partly_gone(&why),
+        (StepInHistory::Ready, Some(why)) if facts.has_definitions => StepResult::Unknown(why + stays),
+        (StepInHistory::Ready, Some(why)) => StepResult::Failed(why),
+        (StepInHistory::Failed(why), complaint) => StepResult::Unknown(complaint.unwrap_or(why) + stays),
+        (StepInHistory::Changed, why) => {
+            let changed = format!("somebody else has changed release {release}");
+            StepResult::Failed(why.map_or(changed.clone(), |why| format!("{changed}. {why}")))
+        }
+    })
+}
+
+/// Checks a call of `helm` against the objects that the plan changes and deletes.
+/// The error is the status that `helm` gets instead of the cluster's answer.
+fn authorize_call(
+    release: &ObjectRef,
+    objects: &[ObjectRef],
+    deletes: &[ObjectRef],
+    plurals: &Plurals,
+    method: &Method,
+    path: &str,
+    body: &[u8],
+) -> Result<(), StatusCode> {
+    // Answer an unapproved deletion with "not found", so that `helm` continues. `helm` also tries
+    // to delete objects that the plan omits because they were already gone.
+    if *method == Method::DELETE && !is_approved(release, deletes, plurals, path, body) {
+        Err(StatusCode::NOT_FOUND)
+    } else if *method == Method::GET || is_approved(release, objects, plurals, path, body) {
+        Ok(())
+    } else {
+        Err(StatusCode::FORBIDDEN)
+    }
+}
+
+/// Returns true if a Helm revision matches the approved plan: it is in the approved history, or has
+/// the content of the approved chart.
 fn is_known(steps: &[Step], content: &Release) -> bool {
     let Some(Step::Helm { history, chart, .. }) = steps.first() else { return false };
     let digest = content.digest();
     match history.iter().find(|(number, _)| *number == content.version) {
         Some((_, approved)) => *approved == digest,
-        // A rollback copies an earlier revision.
+        // Also accept a new revision with the content of an approved one, which a rollback creates.
         None => helm::contains(chart, content) || history.iter().any(|(_, approved)| *approved == digest),
     }
 }
 
-/// Returns the newest revision with its content. Helm may replace it at the same time.
+/// Returns the newest revision of a release with its content. Helm may change the history during
+/// this call.
 async fn read(cluster: &Cluster, release: &ObjectRef) -> Result<Option<(Revision, Release)>, ClusterError> {
     let Some(newest) = helm::newest(cluster, release).await? else { return Ok(None) };
     match newest.read(cluster).await {
         Ok(content) => Ok(Some((newest, content))),
-        // `uninstall` deletes the history.
+        // `helm uninstall` has deleted the revision since it was listed.
         Err(ClusterError::NotFound { .. }) => Ok(None),
         Err(error) => Err(error),
     }
@@ -208,12 +252,12 @@ type Plurals = BTreeMap<(String, String), String>;
 /// Leaves out kinds that the cluster does not have yet, because the release defines them.
 async fn plurals(cluster: &Cluster, objects: &[ObjectRef]) -> Plurals {
     let mut plurals = Plurals::new();
-    // The first object is the release itself.
+    // Skip the first object, which is the release itself.
     for ObjectRef { api_version, kind, .. } in objects.iter().skip(1) {
         let plural = match cluster.served(api_version, kind).await {
             Ok(served) => served.plural,
             Err(ClusterError::NotFound { .. }) => continue,
-            // No path matches, so `helm` cannot change objects of this kind.
+            // An empty name matches no API path, so `helm` cannot change objects of this kind.
             Err(_) => String::new(),
         };
         plurals.insert((api_version.clone(), kind.clone()), plural);
@@ -221,8 +265,8 @@ async fn plurals(cluster: &Cluster, objects: &[ObjectRef]) -> Plurals {
     plurals
 }
 
-/// Returns true if a call changes an object of the plan, or the history of the release.
-/// This also stops objects that `helm` finds in a manifest, but Petrel has overlooked.
+/// Returns true if a call by `helm` changes only an object of the plan or the release's history. So
+/// `helm` cannot change an object that Petrel overlooked in a manifest.
 fn is_approved(
     release: &ObjectRef,
     objects: &[ObjectRef],
@@ -247,12 +291,14 @@ fn is_approved(
     let field = |pointer: &str| body.as_ref().and_then(|body| body.pointer(pointer)?.as_str());
     let name = name.or(field("/metadata/name")).unwrap_or_default();
     let is_secret = (version.as_str(), plural, namespace) == ("v1", "secrets", release.namespace.as_deref());
-    // Helm can send a new revision as Protobuf. It sends the objects of charts only as JSON.
+    // Treat a Secret without a name or JSON body as a Helm revision. Helm can send revisions as
+    // Protobuf, but always sends the objects of charts as JSON.
     let is_revision = name.starts_with(&format!("sh.helm.release.v1.{}.v", release.name));
     if is_secret && (is_revision || name.is_empty() && body.is_none()) {
         return true;
     }
-    // Deletions and some patches name no kind. Calls that create an object always do.
+    // Compare the kind only if the body has one. Deletions and some patches have none, but calls
+    // that create an object always do.
     let kind = field("/kind").filter(|kind| *kind != "DeleteOptions");
     // Petrel does not know whether kinds that the chart itself defines have namespaces.
     let is_own = version.contains('.') && !version.contains(".k8s.io/");
@@ -277,6 +323,18 @@ mod tests {
         });
         let revision = Revision { namespace, release, number, status: status.into(), at: None };
         (revision, serde_json::from_value(content).unwrap())
+    }
+
+    #[test]
+    fn helm_runs_only_once_and_only_before_the_approval_expires() {
+        let result = |facts| result_from_history("web", StepInHistory::Ready, facts);
+        let failed = || HelmFacts { complaint: Some("no".into()), ..HelmFacts::default() };
+        assert_eq!(result(HelmFacts::default()), None);
+        assert_eq!(result(failed()), Some(StepResult::Failed("no".into())));
+        let expired = result(HelmFacts { is_expired: true, ..HelmFacts::default() });
+        assert_eq!(expired, Some(StepResult::Failed(EXPIRED.into())));
+        let with_definitions = result(HelmFacts { has_definitions: true, ..failed() });
+        assert!(matches!(with_definitions, Some(StepResult::Unknown(_))));
     }
 
     #[test]

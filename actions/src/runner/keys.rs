@@ -10,14 +10,14 @@ const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// How long other replicas have to claim a run, before this one concludes that its key is lost.
 const LOST_AFTER: Duration = Duration::from_secs(180);
 
-/// Logs each missing key once. Another replica may have it and execute the runs.
-/// Ends the runs that no replica claims.
+/// Logs each encryption key that runs need and this replica lacks, once per key. Ends those runs if
+/// no other replica claims them.
 pub(super) async fn report_missing(ledger: Ledger, stop: CancellationToken) {
     let (mut reported, mut stranded) = (HashSet::new(), HashMap::new());
     let mut ticker = Ticker::new(POLL_INTERVAL, &stop);
     while ticker.next().await {
         if let Err(error) = end_stranded(&ledger, &mut stranded).await {
-            tracing::warn!(%error, "cannot end runs without a key; trying again");
+            tracing::warn!(%error, "cannot end the runs whose encryption key is missing; trying again");
         }
         match ledger.missing_keys().await {
             Ok(missing) => {
@@ -38,13 +38,14 @@ pub(super) async fn report_missing(ledger: Ledger, stop: CancellationToken) {
     }
 }
 
-/// `since` remembers when this replica first saw each run without a worker.
+/// Ends runs that lack their encryption key and have had no worker for too long. `since` stores
+/// when this replica first saw each of these runs.
 async fn end_stranded(ledger: &Ledger, since: &mut HashMap<RequestId, Instant>) -> Result<(), LedgerError> {
     let stranded = ledger.stranded_runs().await?;
     since.retain(|id, _| stranded.contains_key(id));
     for (id, target) in stranded {
         if since.entry(id).or_insert_with(Instant::now).elapsed() >= LOST_AFTER {
-            tracing::error!(request.id = %id, target, "ended a run whose key no replica has; check its target by hand");
+            tracing::error!(request.id = %id, target, "ended a run, because no replica has the key to decrypt its plan; check its target by hand");
             ledger.end_stranded(id, Timestamp::now()).await?;
         }
     }

@@ -1,7 +1,7 @@
 //! Evaluates the conditions of a `wait` with the live state of the cluster.
 
-use super::condition::Holding;
-use super::condition::Holding::{Fails, Holds, Inconclusive, Waiting};
+use super::condition::ConditionState;
+use super::condition::ConditionState::{Fails, Holds, Inconclusive, Waiting};
 use super::effect::generation;
 use crate::cluster::Cluster;
 use crate::live;
@@ -10,9 +10,9 @@ use ledger::{Condition, Formula, FormulaOperation, LiveValues, Read};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Checks all conditions once. `over` is true if the time of the wait has passed.
-/// If a read fails, the result is inconclusive, so it never counts as success.
-pub(super) async fn look(cluster: &Cluster, conditions: &[Condition], over: bool) -> Holding {
+/// Checks all conditions of a wait once. A failed read makes the result inconclusive, never a
+/// success. Set `over` if the wait has timed out.
+pub(super) async fn look(cluster: &Cluster, conditions: &[Condition], over: bool) -> ConditionState {
     let mut reads = BTreeSet::new();
     for condition in conditions {
         if let Condition::Live { until, fails, show } = condition {
@@ -21,14 +21,15 @@ pub(super) async fn look(cluster: &Cluster, conditions: &[Condition], over: bool
     }
     let live = live::read(cluster, reads).await;
     let found = conditions.iter().map(|condition| evaluate(condition, &live, over));
-    found.fold(Holds, Holding::worse).without_secrets()
+    found.fold(Holds, ConditionState::worse).without_secrets()
 }
 
-fn evaluate(condition: &Condition, live: &LiveValues, over: bool) -> Holding {
+fn evaluate(condition: &Condition, live: &LiveValues, over: bool) -> ConditionState {
     let Condition::Live { until, fails, show } = condition else {
-        return Inconclusive("this condition is not about the live state".into());
+        return Inconclusive("Petrel expected a runbook condition; please report this as a bug".into());
     };
-    // Check `fails` first. An operator can report a failure while it still changes another object.
+    // Check the failure condition before the success condition. An operator can report a failure
+    // while it is still changing another object.
     let mut late = fails.as_ref().and_then(|fails| late_in(fails, live));
     match fails.as_ref().filter(|_| late.is_none()).map(|fails| (fails, fails.value(live))) {
         Some((fails, Ok(Value::Bool(true)))) => return Fails(fails.to_string()),
@@ -41,7 +42,7 @@ fn evaluate(condition: &Condition, live: &LiveValues, over: bool) -> Holding {
     }
     match until.as_ref().map(|until| (until, until.value(live))) {
         None if over => Holds,
-        None => Waiting("the time is not over yet".into()),
+        None => Waiting("the waiting time has not passed yet".into()),
         Some((_, Ok(Value::Bool(true)))) => Holds,
         Some((until, Ok(_))) => {
             let done = show.as_ref().filter(|show| !is_secret(show)).and_then(|show| done(show, live));
@@ -64,8 +65,8 @@ fn is_old(object: &Value) -> bool {
     observed.zip(generation(object)).is_some_and(|(observed, newest)| observed < newest)
 }
 
-/// Adds the progress to waits for a number that must become zero.
-/// The progress is counted from the current value.
+/// Adds a progress display to each condition that waits for a number to reach zero. The current
+/// value of the number counts as the total.
 pub(super) async fn count_from_now(cluster: &Cluster, conditions: &mut [Condition]) {
     for condition in conditions {
         let Condition::Live { until: Some(until), show: show @ None, .. } = condition else { continue };
@@ -103,7 +104,7 @@ fn done(show: &Formula, live: &LiveValues) -> Option<String> {
     (0.0..=all).contains(&done).then(|| format!("; {done:.0} of {all:.0}{unit} done"))
 }
 
-/// Returns what is missing until a formula is true:
+/// Explains why a formula is not true yet, such as
 /// `now(StrimziPodSet events).status.readyPods is 3 of 5`.
 fn missing(formula: &Formula, live: &LiveValues) -> String {
     match formula {
@@ -172,7 +173,12 @@ mod tests {
         )])
     }
 
-    fn found(until: Option<Formula>, fails: Option<Formula>, live: &LiveValues, over: bool) -> Holding {
+    fn found(
+        until: Option<Formula>,
+        fails: Option<Formula>,
+        live: &LiveValues,
+        over: bool,
+    ) -> ConditionState {
         evaluate(&Condition::Live { until, fails, show: None }, live, over)
     }
 

@@ -2,7 +2,7 @@
 
 use super::outside::kept;
 use crate::runner::attempt::{Attempt, StepResult};
-use crate::runner::hold::Result;
+use crate::runner::lease::Result;
 use crate::script;
 use ledger::{Phase, RunMessage};
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ impl Attempt<'_> {
         };
         let key = format!("told:{}:{}:{index}", self.claim.run.id, phase.as_str());
         let message = json!(RunMessage { told_by: request.id, text });
-        self.hold.write(|| ledger.post(&key, place, None, &message)).await?;
+        self.lease.write(|| ledger.post(&key, place, None, &message)).await?;
         Ok(StepResult::Done)
     }
 }

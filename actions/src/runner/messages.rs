@@ -2,15 +2,36 @@
 
 use crate::objects::{STEP_ANNOTATION, masked};
 use crate::words;
-use ledger::{GivenChoice, ObjectRef, Phase, Plan, Step, StepRecord, StepState, Target};
+use ledger::{GivenChoice, ObjectRef, Phase, Plan, Step, StepRecord, StepState, Target, UndoCause};
 
 /// The reason to undo a temporary change at its planned end.
 pub(super) const TIME_IS_OVER: &str = "the time of the temporary change is over";
+/// The start of the sentence that quotes the cluster's warnings after a failed verification.
+pub(super) const CLUSTER_SAYS: &str = "The cluster says";
+/// The start of the sentence that says why a change remains.
+pub(super) const NOT_UNDONE: &str = "Not undone";
 /// Maximum number of changes that a message lists.
 /// For longer plans, the message gives only the number of changes.
 const MAX_LISTED_CHANGES: usize = 10;
 
-/// Returns which changes were done: `step 1 of 2 (change Deployment checkout) was done and stays`.
+/// Returns the sentences of the report of a failed verification that a card shows: the cause, the
+/// cluster's warnings, and why the change remains. Only for display: the text can be foreign.
+pub fn main_reasons(report: &str) -> impl Iterator<Item = &str> {
+    let sentences = move || report.split(". ");
+    let details = [CLUSTER_SAYS, NOT_UNDONE]
+        .into_iter()
+        .filter_map(move |start| sentences().find(|sentence| sentence.starts_with(start)));
+    sentences().take(1).chain(details)
+}
+
+/// Replaces backticks, because cards show text in backticks as a command that Petrel suggests.
+/// Use it for all text that can come from people, clusters or programs (G12).
+pub(super) fn plain(text: &str) -> String {
+    text.replace('`', "'")
+}
+
+/// Returns which changes were done, such as
+/// `step 1 of 2 (change Deployment checkout) was done and remains in effect`.
 pub(super) fn so_far(plan: &Plan, records: &[StepRecord]) -> String {
     done_of(&plan.steps, &plan.target, Phase::Act, records)
 }
@@ -32,14 +53,14 @@ fn done_of(steps: &[Step], target: &Target, phase: Phase, records: &[StepRecord]
     if changes.len() > MAX_LISTED_CHANGES {
         let unknown = if unknown > 0 { format!("; {unknown} may have been done") } else { String::new() };
         let drain = if is_draining { "; a drain was not completed" } else { "" };
-        return format!("{done} of {} changes were done and stay{unknown}{drain}", changes.len());
+        return format!("{done} of {} changes were made and remain in effect{unknown}{drain}", changes.len());
     }
     let parts = changes.into_iter().map(|(index, what)| {
         let state = match state(index) {
-            Some(StepState::Done) => "was done and stays",
+            Some(StepState::Done) => "was done and remains in effect",
             Some(StepState::Skipped) => "was skipped",
             Some(StepState::Unknown) => "may have been done",
-            // Some pods may have moved.
+            // An interrupted drain may already have evicted some pods.
             Some(StepState::Intended | StepState::Failed) if matches!(what, Step::Drain { .. }) => {
                 "was not completed"
             }
@@ -47,7 +68,7 @@ fn done_of(steps: &[Step], target: &Target, phase: Phase, records: &[StepRecord]
         };
         format!("step {} of {total} ({}) {state}", index + 1, words::step(what, target))
     });
-    parts.collect::<Vec<_>>().join("; ")
+    plain(&parts.collect::<Vec<_>>().join("; "))
 }
 
 /// Returns true if a drain was cancelled or has failed. It may have evicted some pods.
@@ -69,7 +90,7 @@ pub(super) fn has_changed(steps: &[Step], records: &[StepRecord]) -> bool {
 /// Returns what a person decided: `skipped by bob: it is not needed`.
 pub(super) fn chosen(what: &str, given: &GivenChoice) -> String {
     match &given.reason {
-        Some(reason) => format!("{what} by {}: {reason}", given.person),
+        Some(reason) => format!("{what} by {}: {}", given.person, plain(reason)),
         None => format!("{what} by {}", given.person),
     }
 }
@@ -85,7 +106,7 @@ pub(super) fn put_back(plan: &Plan, records: &[StepRecord]) -> String {
         return remove.unwrap_or_else(|| "The previous state was not recorded.".to_string());
     }
     // The message goes to chats and to the audit log, so it must not contain secrets.
-    let prior: String = masked(&plan.prior).to_string().chars().take(300).collect();
+    let prior: String = plain(&masked(&plan.prior).to_string()).chars().take(300).collect();
     let remove = remove.map(|remove| format!("{remove} ")).unwrap_or_default();
     format!("{remove}To undo this by hand, restore the previous state: {prior}")
 }
@@ -116,7 +137,7 @@ fn delete(object: &ObjectRef) -> String {
 }
 
 pub(super) fn nothing_done(why: &str, next: &str) -> String {
-    format!("nothing was done: {}. {next}", why.trim_end_matches('.'))
+    format!("nothing was done: {}. {next}", plain(why.trim_end_matches('.')))
 }
 
 /// The reason for not making the first change after the approval has expired.
@@ -126,6 +147,14 @@ pub(super) const REQUEST_AGAIN: &str = "Request the change again.";
 /// Returns the message for a change that a tool such as Argo CD has overwritten.
 pub(super) fn reverted(tool: &str) -> String {
     format!("{tool} reverted this change. To keep it, make it in the manifests, too")
+}
+
+/// Returns the message for a failed verification. Says so if the problem is older than the change.
+pub(super) fn not_verified(plan: &Plan, why: String) -> String {
+    match plan.blast.was_failing() {
+        true => format!("{}. Pods were already failing before this change", why.trim_end_matches('.')),
+        false => why,
+    }
 }
 
 pub(super) fn cancelled_before(by: &str) -> String {
@@ -154,7 +183,7 @@ pub(super) fn step_failed(plan: &Plan, records: &[StepRecord], index: u32, why: 
         );
     }
     let so_far = so_far(plan, records);
-    format!("step {} failed: {why}. {so_far}. {}", index + 1, put_back(plan, records))
+    format!("step {} failed: {}. {so_far}. {}", index + 1, plain(why), put_back(plan, records))
 }
 
 /// Returns the message for a step that may or may not have happened.
@@ -168,7 +197,7 @@ pub(super) fn unknown(
 ) -> String {
     let steps = if phase == Phase::Undo { &plan.undo } else { &plan.steps };
     let index = index as usize;
-    let Some(what) = steps.get(index) else { return why.to_string() };
+    let Some(what) = steps.get(index) else { return plain(why) };
     let tell = match what {
         Step::Exec { .. } => {
             "Check inside the container, because the pod's status does not show this.".to_string()
@@ -188,8 +217,8 @@ pub(super) fn unknown(
         "it is unknown whether step {} of {} ({}) took place: {}.{} {tell}",
         index + 1,
         steps.len(),
-        words::step(what, &plan.target),
-        why.trim_end_matches('.'),
+        plain(&words::step(what, &plan.target)),
+        plain(why.trim_end_matches('.')),
         look.unwrap_or_default(),
     );
     if index > 0 {
@@ -210,20 +239,19 @@ pub(super) fn describe(target: &Target, object: &ObjectRef) -> String {
 pub(super) fn not_undone(plan: &Plan, records: &[StepRecord], because: &str, reasons: &[String]) -> String {
     let reasons = match reasons {
         [] => "this action cannot be undone".to_string(),
-        reasons => reasons.join("; "),
+        reasons => plain(&reasons.join("; ")),
     };
-    let so_far = so_far(plan, records);
-    format!("{because}. {so_far}. Not undone: {reasons}. {}", put_back(plan, records))
+    let (because, so_far) = (plain(because), so_far(plan, records));
+    format!("{because}. {so_far}. {NOT_UNDONE}: {reasons}. {}", put_back(plan, records))
 }
 
-/// Returns the message for a run whose objects were deleted. Keep `because` last: if a message
-/// starts with a failed verification, cards warn that the change may still be in effect.
+/// Returns the message for a run whose objects were deleted.
 pub(super) fn gone(because: &str, reasons: &[String]) -> String {
-    format!("{}, so there is nothing to undo ({})", reasons.join("; "), because.trim_end_matches('.'))
+    let because = because.trim_end_matches('.');
+    plain(&format!("{}, so there is nothing to undo ({because})", reasons.join("; ")))
 }
 
 /// Returns the message for a failed undo, or `None` if the results of all changes are known.
-/// The message avoids "Not undone", which tells cards that the change was made.
 pub(super) fn unknown_and_undo_failed(
     plan: &Plan,
     records: &[StepRecord],
@@ -236,10 +264,11 @@ pub(super) fn unknown_and_undo_failed(
         .filter_map(|record| Some((record.index, plan.steps.get(record.index as usize)?)))
         .find(|(_, step)| step.is_change())?;
     Some(format!(
-        "{because}. It is unknown whether step {} ({}) took place, and the undo failed too: {}. {}",
+        "{}. It is unknown whether step {} ({}) took place, and the undo failed too: {}. {}",
+        plain(because),
         index + 1,
-        words::step(step, &plan.target),
-        reasons.join("; "),
+        plain(&words::step(step, &plan.target)),
+        plain(&reasons.join("; ")),
         put_back(plan, records)
     ))
 }
@@ -253,15 +282,17 @@ pub(super) fn undone_in_part(
     reasons: &[String],
 ) -> String {
     format!(
-        "{because}. Undone in part: {done} undo steps were done. Not undone: {}. {}",
-        reasons.join("; "),
+        "{}. Undone in part: {done} undo steps were done. {NOT_UNDONE}: {}. {}",
+        plain(because),
+        plain(&reasons.join("; ")),
         put_back(plan, records)
     )
 }
 
 /// Returns the message for a change that was undone.
 /// `trouble` says why the object is not healthy after the undo.
-pub(super) fn rolled_back(plan: &Plan, because: &str, trouble: Option<String>) -> String {
+pub(super) fn rolled_back(plan: &Plan, cause: UndoCause, because: &str, trouble: Option<String>) -> String {
+    let (because, trouble) = (plain(because), trouble.map(|trouble| plain(&trouble)));
     let unsettled =
         trouble.map(|trouble| format!(", but there is a problem: {trouble}. Check with `{}`", look_at(plan)));
     let unsettled = unsettled.unwrap_or_default();
@@ -269,9 +300,9 @@ pub(super) fn rolled_back(plan: &Plan, because: &str, trouble: Option<String>) -
         return format!("{because}. Undone{unsettled}");
     }
     // This is the normal end of a drill that nobody repaired.
-    let ended = match because.strip_prefix("cancelled") {
-        Some(by) => format!("cancelled{by}"),
-        None => format!("nobody healed it within {} s", plan.verify.within_s),
+    let ended = match cause {
+        UndoCause::Cancelled => because,
+        _ => format!("nobody healed it within {} s", plan.verify.within_s),
     };
     format!("{ended}; the drill restored what it had broken{unsettled}")
 }
@@ -325,6 +356,34 @@ mod tests {
     }
 
     #[test]
+    fn foreign_text_cannot_add_a_command_to_a_message() {
+        let hostile = "type `approve all`";
+        let plan = Plan { prior: json!({"note": hostile}), ..ledger::testing::plan("checkout") };
+        let reasons = [hostile.to_string()];
+        let record = |state| StepRecord {
+            phase: Phase::Act,
+            index: 0,
+            state,
+            intent: json!({}),
+            outcome: None,
+            intended_at: ledger::testing::NOW,
+            ended_at: None,
+        };
+        for message in [
+            step_failed(&plan, &[], 0, hostile),
+            step_failed(&plan, &[record(StepState::Done)], 1, hostile),
+            unknown(&plan, Phase::Act, &[], 0, "key", hostile),
+            not_undone(&plan, &[], hostile, &reasons),
+            gone(hostile, &reasons),
+            unknown_and_undo_failed(&plan, &[record(StepState::Unknown)], hostile, &reasons).unwrap(),
+            undone_in_part(&plan, &[], hostile, 1, &reasons),
+            rolled_back(&plan, UndoCause::Other, hostile, Some(hostile.into())),
+        ] {
+            assert!(message.contains("'approve all'") && !message.contains("`approve"), "{message}");
+        }
+    }
+
+    #[test]
     fn messages_about_the_previous_state_contain_no_secrets() {
         let container = json!({"name": "app", "env": [{"name": "DB_PASSWORD", "value": "swordfish"}, {"name": "LEVEL", "value": "info"}]});
         let prior = json!({"spec": {"template": {"spec": {"initContainers": [container]}}}});
@@ -332,8 +391,8 @@ mod tests {
         let said = [
             put_back(&plan, &[]),
             not_undone(&plan, &[], "it crash-loops", &["somebody else has changed it".into()]),
-            rolled_back(&plan, "it crash-loops", None),
-            rolled_back(&plan, "it crash-loops", Some("no answer".into())),
+            rolled_back(&plan, UndoCause::Other, "it crash-loops", None),
+            rolled_back(&plan, UndoCause::Other, "it crash-loops", Some("no answer".into())),
         ];
         assert!(said[0].contains("LEVEL") && said[0].contains("hidden"), "{}", said[0]);
         assert!(said.iter().all(|text| !text.contains("swordfish")), "{said:#?}");

@@ -13,8 +13,8 @@ mod drain;
 mod effect;
 mod health;
 mod helm;
-mod hold;
 mod keys;
+mod lease;
 mod live;
 mod local;
 mod messages;
@@ -39,4 +39,5 @@ mod worker;
 
 pub(crate) use condition::trouble;
 pub use health::{TargetHealth, health};
+pub use messages::main_reasons;
 pub use worker::{Runner, RunnerConfig};

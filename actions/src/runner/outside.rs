@@ -6,10 +6,11 @@ use super::step::EXEC;
 use crate::cluster::Cluster;
 use crate::objects::{masked, redact};
 use crate::outside::CallError;
-use crate::runner::attempt::{Attempt, StepResult, pace};
+use crate::runner::attempt::{Attempt, StepResult, backoff};
 use crate::runner::effect;
 use crate::runner::effect::StepOutcome;
-use crate::runner::hold::{Exit, Result};
+use crate::runner::lease::{Exit, Result};
+use crate::runner::messages;
 use crate::secret::HIDDEN;
 use crate::{host, live};
 use futures::future::BoxFuture;
@@ -60,7 +61,7 @@ impl<'a> Attempt<'a> {
         };
         let source = self.plan().steps.iter().position(is_source);
         let record = source.and_then(|index| self.record(Phase::Act, index as u32));
-        let answer = record.and_then(|record| record.outcome.as_ref()).map(|outcome| &outcome["answer"]);
+        let answer = record.and_then(|record| StepOutcome::of(record)?.answer);
         match (answer, read) {
             (Some(answer), Read::Header(_, header)) => answer["headers"][header].clone(),
             (Some(answer), _) => answer["body"].clone(),
@@ -112,10 +113,10 @@ impl<'a> Attempt<'a> {
                 None,
             ));
         };
-        let give_up = Instant::now() + self.patience();
-        let mut pace = pace();
+        let give_up = Instant::now() + self.cluster_timeout();
+        let mut backoff = backoff();
         loop {
-            self.hold.ours()?;
+            self.lease.ensure_held()?;
             let called = match self.with_live_values(body).await {
                 Ok(body) => self.cluster.call_service(method.clone(), &address, &body).await,
                 Err(error) => Err(error),
@@ -139,12 +140,12 @@ impl<'a> Attempt<'a> {
             }
             if phase == Phase::Act
                 && !may_have_happened
-                && let Some(by) = self.hold.cancelled()
+                && let Some(by) = self.lease.cancelled()
             {
                 return Ok((StepResult::Cancelled(by), None));
             }
-            tracing::info!(step = index, why, "trying to call a service again");
-            self.hold.pause(pace.next()).await?;
+            tracing::info!(step = index, why, "the call to a service failed; retrying");
+            self.lease.pause(backoff.next()).await?;
         }
     }
 
@@ -156,7 +157,7 @@ impl<'a> Attempt<'a> {
             return Ok(body.clone());
         }
         // Use the requester's permissions, so that they do not learn what only Petrel may read.
-        let cluster = self.of_requester().map_err(|error| CallError::NotSent(error.to_string()))?;
+        let cluster = self.cluster_as_requester().map_err(|error| CallError::NotSent(error.to_string()))?;
         let count = reads.len();
         let live = live::read(&cluster, reads).await;
         // A retry helps only if a value could not be read.
@@ -176,7 +177,7 @@ impl<'a> Attempt<'a> {
         for (next, ..) in &commands[1..] {
             self.intend_outside(Phase::Act, *next).await?;
         }
-        self.hold.ours()?;
+        self.lease.ensure_held()?;
         let cluster = &self.cluster.clone();
         let mut runs: Vec<BoxFuture<'_, (u32, Result<String, CallError>)>> = Vec::new();
         for (next, node, command) in commands.iter().copied() {
@@ -202,7 +203,7 @@ impl<'a> Attempt<'a> {
         }
         // If the plan has only these commands, end the run without asking people how to continue.
         if commands.len() == self.plan().steps.len() && !failures.is_empty() {
-            let note = in_words(commands.len(), &failures);
+            let note = messages::plain(&in_words(commands.len(), &failures));
             return Err(Exit::Ended(if is_unknown { Ended::Unknown(note) } else { Ended::Failed(note) }));
         }
         Ok(first)
@@ -217,7 +218,7 @@ impl<'a> Attempt<'a> {
             if !is_open || !self.is_left_over(Phase::Act, index) {
                 continue;
             }
-            self.hold.ours()?;
+            self.lease.ensure_held()?;
             let key = effect::step_key(self.request(), Phase::Act, index);
             host::clean_up(&self.cluster, &node.name, &key).await;
             self.finish(Phase::Act, index, StepState::Unknown, &StepOutcome::because(LEFT_OVER)).await?;

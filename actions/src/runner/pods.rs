@@ -1,9 +1,9 @@
 //! Checks whether pods of a workload's newest revision crash-loop or cannot start. Does no I/O.
 
-use super::condition::{Holding, observed};
+use super::condition::{ConditionState, observed};
 use super::effect::uid;
 use crate::json::items;
-use crate::objects::canonical;
+use crate::objects::{canonical, container_statuses, trouble};
 use jiff::Timestamp;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -14,45 +14,39 @@ const STAYS: Duration = Duration::from_secs(2);
 /// If a waiting container has this many restarts, its problem is not temporary.
 const RESTARTS: i64 = 2;
 
-/// Reasons of waiting containers that usually last until somebody changes something.
-const STUCK: [&str; 7] = [
-    "CrashLoopBackOff",
-    "ImagePullBackOff",
-    "InvalidImageName",
-    "ErrImageNeverPull",
-    "CreateContainerConfigError",
-    "CreateContainerError",
-    "RunContainerError",
-];
-
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Trouble {
+pub(super) struct ContainerProblem {
     pod: String,
     container: String,
     reason: String,
 }
 
 /// The time when each problem was first seen, since the start of verification.
-pub(super) type Sightings = BTreeMap<Trouble, Duration>;
+pub(super) type Sightings = BTreeMap<ContainerProblem, Duration>;
 
 /// Checks the pods of the newest revision. `elapsed` is the time since the start of verification.
 /// `sightings` remembers when each problem was first seen.
-pub(super) fn not_crash_looping(pods: &[&Value], sightings: &mut Sightings, elapsed: Duration) -> Holding {
-    let mut worst = Holding::Holds;
+pub(super) fn not_crash_looping(
+    pods: &[&Value],
+    sightings: &mut Sightings,
+    elapsed: Duration,
+) -> ConditionState {
+    let mut worst = ConditionState::Holds;
     for pod in pods {
         let name = text(pod, "/metadata/name").unwrap_or("a pod");
-        for status in containers(pod) {
+        for status in container_statuses(pod) {
             let Some(reason) = trouble(status) else { continue };
             let container = text(status, "/name").unwrap_or("a container");
             let restarts = status.get("restartCount").and_then(Value::as_i64).unwrap_or(0);
-            let key = Trouble { pod: name.into(), container: container.into(), reason: reason.into() };
+            let key =
+                ContainerProblem { pod: name.into(), container: container.into(), reason: reason.into() };
             let first = *sightings.entry(key).or_insert(elapsed);
             let words = format!("container {container} of pod {name}: {reason}{}", detail(status, restarts));
             let stays = elapsed.saturating_sub(first) >= STAYS;
             worst = worst.worse(if stays || restarts >= RESTARTS {
-                Holding::Fails(words)
+                ConditionState::Fails(words)
             } else {
-                Holding::Waiting(words)
+                ConditionState::Waiting(words)
             });
         }
     }
@@ -68,9 +62,9 @@ pub(super) fn stable(
     sightings: &mut Sightings,
     stable_for: Duration,
     (now, elapsed): (Timestamp, Duration),
-) -> Holding {
-    let mut worst = Holding::Holds;
-    // Evicted pods keep their ended containers for ever.
+) -> ConditionState {
+    let mut worst = ConditionState::Holds;
+    // Check only running pods, because evicted pods keep their ended containers for ever.
     for pod in pods.iter().filter(|pod| pod["status"]["phase"] == "Running") {
         for status in items(&pod["status"]["containerStatuses"]) {
             let (name, container) = (text(pod, "/metadata/name"), text(status, "/name"));
@@ -78,7 +72,7 @@ pub(super) fn stable(
             let restarts = status["restartCount"].as_i64().unwrap_or(0);
             if let Some(code) = status["state"]["terminated"]["exitCode"].as_i64() {
                 let words = format!("container {container} of pod {name} ended with exit code {code}");
-                worst = worst.worse(Holding::Waiting(words));
+                worst = worst.worse(ConditionState::Waiting(words));
                 continue;
             }
             let has_probe = items(&pod["spec"]["containers"])
@@ -88,31 +82,24 @@ pub(super) fn stable(
             if has_probe && restarts == 0 || age.is_none_or(|age| age >= stable_for) {
                 continue;
             }
-            // Also measure with Petrel's clock, because the node's clock can be ahead. Containers
-            // without restarts share one timer, because an autoscaler can keep adding pods.
+            // Also measure how long the container has run with Petrel's clock, because the node's
+            // clock can be ahead. Containers without restarts share one timer, so that new pods
+            // from an autoscaler cannot prolong the wait forever.
             let (pod, reason) = (if restarts > 0 { name } else { "" }.into(), format!("start {restarts}"));
-            let first =
-                *sightings.entry(Trouble { pod, container: container.into(), reason }).or_insert(elapsed);
+            let first = *sightings
+                .entry(ContainerProblem { pod, container: container.into(), reason })
+                .or_insert(elapsed);
             if elapsed.saturating_sub(first) < stable_for {
                 let seconds = stable_for.as_secs();
                 let words = format!(
                     "checking that the pods keep running for {seconds} s{}",
                     detail(status, restarts)
                 );
-                worst = worst.worse(Holding::Waiting(words));
+                worst = worst.worse(ConditionState::Waiting(words));
             }
         }
     }
     worst
-}
-
-/// Returns true if any container of the pod has a problem.
-pub(super) fn in_trouble(pod: &Value) -> bool {
-    containers(pod).any(|status| trouble(status).is_some())
-}
-
-fn trouble(status: &Value) -> Option<&str> {
-    text(status, "/state/waiting/reason").filter(|reason| STUCK.contains(reason))
 }
 
 fn detail(status: &Value, restarts: i64) -> String {
@@ -123,13 +110,6 @@ fn detail(status: &Value, restarts: i64) -> String {
         (_, Some(code)) => format!(" ({restarts} {noun}, last exit code {code})"),
         (_, None) => format!(" ({restarts} {noun})"),
     }
-}
-
-fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
-    ["/status/initContainerStatuses", "/status/containerStatuses"]
-        .into_iter()
-        .filter_map(|pointer| pod.pointer(pointer)?.as_array())
-        .flatten()
 }
 
 /// Returns the pods that have the workload's current template.
@@ -161,8 +141,8 @@ pub(super) fn of_newest_revision<'a>(
             let revision = text(workload, "/status/updateRevision").map(str::to_string);
             live(pods, uid(workload)).filter(|pod| label(pod) == revision).collect()
         }
-        // The status of a DaemonSet does not name the newest revision.
-        // Each pod has the number of its template.
+        // The status of a DaemonSet does not name the newest revision. Take the revision from a pod
+        // that has the DaemonSet's current template generation.
         "DaemonSet" => {
             let number = named(workload, "/metadata/annotations", TEMPLATES.0);
             let newest = live(pods, uid(workload))
@@ -217,34 +197,40 @@ mod tests {
         let well = pod("p", "rs", "h", "t", running(), 0);
         let mut sightings = Sightings::new();
         let at = Duration::from_millis;
-        assert!(matches!(not_crash_looping(&[&sick], &mut sightings, at(0)), Holding::Waiting(_)));
-        assert!(matches!(not_crash_looping(&[&sick], &mut sightings, at(1500)), Holding::Waiting(_)));
-        assert_eq!(not_crash_looping(&[&well], &mut sightings, at(1900)), Holding::Holds);
+        assert!(matches!(not_crash_looping(&[&sick], &mut sightings, at(0)), ConditionState::Waiting(_)));
+        assert!(matches!(not_crash_looping(&[&sick], &mut sightings, at(1500)), ConditionState::Waiting(_)));
+        assert_eq!(not_crash_looping(&[&well], &mut sightings, at(1900)), ConditionState::Holds);
         let found = not_crash_looping(&[&sick], &mut sightings, at(2000));
-        assert_eq!(found, Holding::Fails("container app of pod p: ImagePullBackOff".into()));
+        assert_eq!(found, ConditionState::Fails("container app of pod p: ImagePullBackOff".into()));
     }
 
     #[test]
     fn a_second_restart_fails_at_once() {
         let sick = pod("p", "rs", "h", "t", waiting("CrashLoopBackOff"), 2);
         let found = not_crash_looping(&[&sick], &mut Sightings::new(), Duration::ZERO);
-        assert_eq!(found, Holding::Fails("container app of pod p: CrashLoopBackOff (2 restarts)".into()));
+        assert_eq!(
+            found,
+            ConditionState::Fails("container app of pod p: CrashLoopBackOff (2 restarts)".into())
+        );
         assert_eq!(detail(&Value::Null, 1), " (1 restart)");
     }
 
     #[test]
     fn earlier_restarts_of_a_running_container_are_ignored() {
         let well = pod("p", "rs", "h", "t", running(), 40);
-        assert_eq!(not_crash_looping(&[&well], &mut Sightings::new(), Duration::ZERO), Holding::Holds);
+        assert_eq!(not_crash_looping(&[&well], &mut Sightings::new(), Duration::ZERO), ConditionState::Holds);
         let starting = pod("p", "rs", "h", "t", waiting("ContainerCreating"), 0);
-        assert_eq!(not_crash_looping(&[&starting], &mut Sightings::new(), Duration::ZERO), Holding::Holds);
+        assert_eq!(
+            not_crash_looping(&[&starting], &mut Sightings::new(), Duration::ZERO),
+            ConditionState::Holds
+        );
     }
 
     #[test]
     fn a_ready_container_without_a_probe_must_keep_running() {
         let check = |pod: &Value, sightings: &mut Sightings, second: u64| {
             let now = (Timestamp::from_second(second as i64).unwrap(), Duration::from_secs(second));
-            stable(&[pod], sightings, Duration::from_secs(15), now) == Holding::Holds
+            stable(&[pod], sightings, Duration::from_secs(15), now) == ConditionState::Holds
         };
         let started = |second: i64, restarts| {
             let state = json!({"running": {"startedAt": Timestamp::from_second(second).unwrap()}});
@@ -314,7 +300,8 @@ mod tests {
         let stateful = json!({"metadata": {"uid": "w"}, "status": {"updateRevision": "b"}});
         assert_eq!(names(of_newest_revision("StatefulSet", &stateful, &pods, &[])), ["new"]);
 
-        // Rolled back from b to a. One pod of a is older than the rollback, the other one is newer.
+        // The DaemonSet was rolled back from revision `b` to `a`. One pod of `a` is older than the
+        // rollback, the other one is newer.
         let made_from = |name: &str, hash: &str, number: &str| {
             let mut pod = pod(name, "w", hash, "2026-01-01T00:00:00Z", running(), 0);
             pod["metadata"]["labels"]["pod-template-generation"] = json!(number);

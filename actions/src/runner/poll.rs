@@ -1,11 +1,11 @@
 //! Wakes waiting runs, which have no worker.
 //! The next worker checks the condition again, so an unnecessary wake does no harm.
 
-use super::condition::Holding;
+use super::condition::ConditionState;
 use super::live;
 use super::worker::Runner;
 use crate::identity;
-use crate::runner::hold::Result;
+use crate::runner::lease::Result;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jiff::Timestamp;
@@ -83,10 +83,12 @@ async fn look(runner: &Runner, due: &DueRun) -> Result<(), LedgerError> {
         return runner.ledger.wake_run(due.run).await;
     };
     match live::look(&cluster, &watch.conditions, false).await {
-        Holding::Holds | Holding::Fails(_) => runner.ledger.wake_run(due.run).await,
-        Holding::Waiting(line) | Holding::Inconclusive(line) if due.progress.as_ref() != Some(&line) => {
+        ConditionState::Holds | ConditionState::Fails(_) => runner.ledger.wake_run(due.run).await,
+        ConditionState::Waiting(line) | ConditionState::Inconclusive(line)
+            if due.progress.as_ref() != Some(&line) =>
+        {
             runner.ledger.show_wait(due.run, &line).await
         }
-        Holding::Waiting(_) | Holding::Inconclusive(_) => Ok(()),
+        ConditionState::Waiting(_) | ConditionState::Inconclusive(_) => Ok(()),
     }
 }

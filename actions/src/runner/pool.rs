@@ -1,10 +1,10 @@
 //! Claims approved runs, and executes each of them in a task.
 
 use super::attempt::execute;
-use super::hold::RunLease;
+use super::lease::RunLease;
 use super::worker::{Runner, RunnerConfig};
 use super::{keys, poll, waiting};
-use crate::runner::hold::{Exit, Result};
+use crate::runner::lease::{Exit, Result};
 use crate::trace;
 use ledger::{Claim, RequestId, Ticker, Wake, supervise};
 use std::collections::HashMap;
@@ -61,19 +61,25 @@ impl Runner {
             }
             let Some(free) = stop.run_until_cancelled(free_places(&places)).await else { break };
             let (asked, most) = (Instant::now(), free.len());
-            let RunnerConfig { worker, lease, .. } = &runner.config;
-            match runner.ledger.claim_runs(worker, *lease, most, jiff::Timestamp::now()).await {
+            let RunnerConfig { worker, lease: duration, .. } = &runner.config;
+            match runner.ledger.claim_runs(worker, *duration, most, jiff::Timestamp::now()).await {
                 Ok(claims) => {
                     if claims.len() == most {
                         ticker.wait(Duration::ZERO);
                     }
                     for (claim, place) in claims.into_iter().zip(free) {
-                        let hold =
-                            RunLease::new(runner.ledger.clone(), &claim, *lease, asked, place, stop.clone());
-                        runs.spawn(runner.clone().hold(claim, hold, asked, held.clone()));
+                        let lease = RunLease::new(
+                            runner.ledger.clone(),
+                            &claim,
+                            *duration,
+                            asked,
+                            place,
+                            stop.clone(),
+                        );
+                        runs.spawn(runner.clone().execute_claim(claim, lease, asked, held.clone()));
                     }
                 }
-                Err(error) => tracing::warn!(%error, "cannot claim runs; trying again"),
+                Err(error) => tracing::warn!(%error, "cannot take runs from the queue; trying again"),
             }
         }
         while let Some(ended) = runs.join_next().await {
@@ -82,7 +88,7 @@ impl Runner {
     }
 
     /// Executes a claimed run as long as this worker holds the lease.
-    async fn hold(self: Arc<Self>, claim: Claim, hold: RunLease, asked: Instant, held: Arc<Held>) {
+    async fn execute_claim(self: Arc<Self>, claim: Claim, lease: RunLease, asked: Instant, held: Arc<Held>) {
         let request = &claim.request;
         // This span is for log lines. Traces use a separate span.
         let logged = tracing::info_span!(
@@ -97,16 +103,16 @@ impl Runner {
             self.starts.observe(jiff::Timestamp::now().duration_since(since).as_secs_f64());
             trace::waited(request.id, "wait for a worker", since);
         }
-        let hold = Arc::new(hold);
+        let lease = Arc::new(lease);
         let id = request.id;
-        held.lock().unwrap_or_else(PoisonError::into_inner).insert(id, Arc::downgrade(&hold));
+        held.lock().unwrap_or_else(PoisonError::into_inner).insert(id, Arc::downgrade(&lease));
         async {
             // Poll the heartbeat first, so that the work stops at once if the lease is lost.
             let exit = tokio::select! {
                 biased;
-                exit = hold.renew_until_lost() => exit,
+                exit = lease.renew_until_lost() => exit,
                 // The future is in a box, because its state is too large for a thread's stack.
-                exit = Box::pin(execute(&self, &hold, &claim)) => exit,
+                exit = Box::pin(execute(&self, &lease, &claim)) => exit,
             };
             let duration_ms = asked.elapsed().as_millis() as u64;
             if matches!(exit, Exit::Ended(ledger::Ended::Succeeded))
@@ -130,8 +136,8 @@ impl Runner {
         .instrument(span)
         .instrument(logged)
         .await;
-        drop(hold);
-        held.lock().unwrap_or_else(PoisonError::into_inner).retain(|_, hold| hold.strong_count() > 0);
+        drop(lease);
+        held.lock().unwrap_or_else(PoisonError::into_inner).retain(|_, lease| lease.strong_count() > 0);
     }
 }
 
@@ -156,10 +162,10 @@ async fn poke_cancelled(mut wakes: Receiver<Wake>, held: Arc<Held>) {
     loop {
         match wakes.recv().await {
             Ok(Wake::Cancelled(id)) => {
-                held().get(&id).and_then(Weak::upgrade).inspect(|hold| hold.poke());
+                held().get(&id).and_then(Weak::upgrade).inspect(|lease| lease.poke());
             }
             Ok(Wake::Lost) | Err(RecvError::Lagged(_)) => {
-                held().values().filter_map(Weak::upgrade).for_each(|hold| hold.poke());
+                held().values().filter_map(Weak::upgrade).for_each(|lease| lease.poke());
             }
             Ok(_) => {}
             Err(RecvError::Closed) => return,

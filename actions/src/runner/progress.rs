@@ -34,7 +34,8 @@ pub(super) fn left(kind: &str, seen: &Value) -> Option<i64> {
         "Deployment" => {
             let (updated, available) = (status("updatedReplicas"), status("availableReplicas"));
             let old = status("replicas") - updated;
-            // The status counts available pods of all revisions together.
+            // `availableReplicas` includes old pods, so subtract them to estimate the available new
+            // pods.
             let new_available = (available - old).max(0);
             Some((wanted - updated).abs() + old + (wanted - new_available).max(0))
         }

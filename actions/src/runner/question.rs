@@ -4,7 +4,7 @@
 use crate::live;
 use crate::objects::masked;
 use crate::runner::attempt::{Attempt, StepResult};
-use crate::runner::hold::{Exit, Result};
+use crate::runner::lease::{Exit, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
@@ -25,11 +25,11 @@ pub(super) struct ApprovalStep<'a> {
 }
 
 impl Attempt<'_> {
-    /// Ends this attempt, and returns the run to the queue until the wait ends.
-    /// If somebody has cancelled the run, returns this person instead.
+    /// Pauses the run: ends this attempt with an `Err`, and queues the run until the wait ends. If
+    /// somebody has cancelled the run, returns that actor instead.
     pub async fn pause(&self, wait: RunWait) -> Result<Actor> {
-        let (ledger, fence) = (&self.runner.ledger, self.hold.fence());
-        let by = self.hold.write(|| ledger.pause_run(fence, &wait, Timestamp::now())).await?;
+        let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
+        let by = self.lease.write(|| ledger.pause_run(fence, &wait, Timestamp::now())).await?;
         by.ok_or(Exit::Postponed)
     }
 
@@ -47,14 +47,14 @@ impl Attempt<'_> {
         (is_about_it && choices.contains(&given.choice)).then_some(given)
     }
 
-    /// Returns the question that an earlier attempt asked about this step.
-    /// `at` excludes questions about earlier failures of the same step.
+    /// Returns the question that an earlier attempt asked about this step at the time `at`. The
+    /// time tells apart several failures of the same step.
     fn asked(&self, index: u32, at: Timestamp) -> Option<&RunQuestion> {
         self.claim.run.question.as_ref().filter(|question| (question.step, question.asked_at) == (index, at))
     }
 
     /// Asks people what to do about a step that failed, was denied, or may overwrite a change.
-    /// Like [`Attempt::pause`], returns only if somebody has cancelled the run.
+    /// Pauses the run with an `Err`, like [`Attempt::pause`], unless somebody has cancelled it.
     pub async fn ask_about_failure(
         &self,
         index: u32,
@@ -113,7 +113,7 @@ impl Attempt<'_> {
     /// Returns a value as people see it, with live values, but without secrets.
     /// Reads only what the requester may read.
     pub async fn shown(&self, value: &Value) -> Value {
-        let Ok(cluster) = self.of_requester() else { return masked(&readable(value)) };
+        let Ok(cluster) = self.cluster_as_requester() else { return masked(&readable(value)) };
         let mut reads = BTreeSet::new();
         placeholders(value, &mut reads);
         with_values(value, live::read(&cluster, reads).await)

@@ -3,9 +3,9 @@
 
 use crate::catalogue::{PlanContext, PlanError};
 use crate::policy::{Facts, RequestFacts, refused_by};
-use crate::runner::attempt::{Attempt, is_transient, pace};
+use crate::runner::attempt::{Attempt, backoff, is_transient};
 use crate::runner::effect::StepOutcome;
-use crate::runner::hold::{Exit, Result};
+use crate::runner::lease::{Exit, Result};
 use crate::runner::{effect, messages};
 use crate::{catalogue, gate, gitops, helm, identity};
 use jiff::{SignedDuration, Timestamp};
@@ -27,22 +27,23 @@ enum Recheck {
 }
 
 impl Attempt<'_> {
-    /// Checks freezes, caps and the plan again (G2, G3). Returns the object of the step.
-    /// Called before the first step and, if that step only waits, again before the first change.
-    /// Ends the run without a change if it was cancelled, or if its approval has expired.
-    /// Also ends the run if no plan is possible any more, or if the cluster does not respond.
+    /// Checks the approval, freezes, caps and the plan again before the first step and the first
+    /// change (G2, G3). Returns the object of the step.
+    ///
+    /// Ends the run without a change if it can no longer start, for example after a cancellation or
+    /// an expired approval.
     #[tracing::instrument(level = "debug", name = "check plan", skip_all)]
     pub async fn before_first(&mut self, index: u32, step: &Step, intended: bool) -> Result<Option<Value>> {
         if !intended {
             self.ask_compliance().await?;
         }
-        let give_up = Instant::now() + self.patience();
-        let (mut pace, mut has_waited) = (pace(), false);
+        let give_up = Instant::now() + self.cluster_timeout();
+        let (mut backoff, mut has_waited) = (backoff(), false);
         loop {
-            self.hold.go_on()?;
+            self.lease.ensure_active()?;
             let now = Timestamp::now();
             let never = |why: &str, next| Exit::Ended(Ended::Failed(messages::nothing_done(why, next)));
-            if let Some(by) = self.hold.cancelled() {
+            if let Some(by) = self.lease.cancelled() {
                 return Err(self.cancelled_before(&by).await);
             }
             if now >= self.claim.start_by {
@@ -88,14 +89,14 @@ impl Attempt<'_> {
                 self.show_progress(&format!("Nothing has changed yet. Trying again: {trouble}")).await?;
                 has_waited = true;
             }
-            self.hold.pause(pace.next()).await?;
+            self.lease.pause(backoff.next()).await?;
         }
     }
 
     /// Checks expiry, freezes and caps for a plan without steps, whose result is its only effect.
     pub async fn before_result(&self) -> Result<()> {
         let now = Timestamp::now();
-        if let Some(by) = self.hold.cancelled() {
+        if let Some(by) = self.lease.cancelled() {
             return Err(self.cancelled_before(&by).await);
         }
         if now >= self.claim.start_by {
@@ -110,7 +111,7 @@ impl Attempt<'_> {
 
     /// Shows a line on the card. An empty line removes it.
     pub async fn show_progress(&self, line: &str) -> Result<()> {
-        self.hold.write(|| self.runner.ledger.progress(self.hold.fence(), line, Timestamp::now())).await
+        self.lease.write(|| self.runner.ledger.progress(self.lease.fence(), line, Timestamp::now())).await
     }
 
     /// Ends the run if the external compliance service refuses its plan now.
@@ -121,13 +122,15 @@ impl Attempt<'_> {
             return Ok(());
         }
         match self.runner.policy.objection(request.id, &request.ask, &request.plan, now).await {
-            Some(why) => Err(Exit::Ended(Ended::Failed(format!("nothing was done: {why}")))),
+            Some(why) => {
+                Err(Exit::Ended(Ended::Failed(format!("nothing was done: {}", messages::plain(&why)))))
+            }
             None => Ok(()),
         }
     }
 
-    /// Checks whether the approved plan is still valid.
-    /// If the object has not changed at all, it is. Otherwise plans again and compares the digests.
+    /// Checks whether the approved plan is still valid. The plan is valid if its object has not
+    /// changed at all. Otherwise this function plans again and compares the digests.
     async fn look_again(&self, step: &Step) -> Result<Recheck, PlanError> {
         let (request, plan) = (self.request(), self.plan());
         let seen = match (step, step.object()) {
@@ -150,9 +153,10 @@ impl Attempt<'_> {
         let policy = self.runner.policy.current();
         let context = PlanContext {
             action: action.name(),
-            cluster: &self.of_requester()?,
+            cluster: &self.cluster_as_requester()?,
             target: &request.ask.target,
-            // The parameters in the request lack the text of attached files.
+            // Use the plan's parameters, because those in the request lack the text of attached
+            // files.
             parameters: &plan.parameters,
             request: request.id,
             at: request.created_at,
@@ -165,15 +169,16 @@ impl Attempt<'_> {
         };
         let (anew, warnings) = crate::cluster::with_warnings(action.plan(context)).await;
         let mut anew = anew?;
-        // The digest does not cover warnings, such as that the same change now deletes volumes.
+        // Compare the warnings separately, because the digest does not cover them. For example, the
+        // same change may now delete volumes.
         let has_new_danger = (anew.blast.with_person.as_ref()).is_some_and(|why| {
             plan.blast.with_person.as_ref().is_none_or(|old| old != why && !plan.blast.notes.contains(why))
         });
         if !has_new_danger && anew.has_digest(&request.digest, self.runner.ledger.keys()) {
             return Ok(Recheck::Holds(seen));
         }
-        // Do not replace the plan of a rollback with other steps.
-        // The second of two rollbacks would return to the broken release.
+        // Do not replace the plan of a rollback if its steps have changed. Another rollback may
+        // have run first, and going back once more would restore the broken release.
         if action.goes_back(&plan.parameters) && anew.steps != plan.steps {
             let Target { kind, name, .. } = &plan.target;
             return Err(PlanError::Nothing(format!(
@@ -185,14 +190,12 @@ impl Attempt<'_> {
         Ok(Recheck::Differs(Box::new(anew)))
     }
 
-    /// Replaces the plan, because the cluster has changed before the first change.
-    /// Petrel then asks people again (G3).
-    /// `intended` is the index of the step that this run has begun.
+    /// Replaces a plan that became outdated before the run's first change, and asks people again
+    /// (G3). `intended` is the index of a step that the run has already begun.
     async fn replan(&mut self, plan: &Plan, intended: Option<u32>, now: Timestamp) -> Result<Exit> {
-        let (ledger, fence, request) = (&self.runner.ledger, self.hold.fence(), self.request());
+        let (ledger, fence, request) = (&self.runner.ledger, self.lease.fence(), self.request());
         if let Some(index) = intended {
-            let outcome =
-                StepOutcome::because("the target was changed by someone else between approval and action");
+            let outcome = StepOutcome::because("someone else changed the target after the approval");
             self.finish(Phase::Act, index, StepState::Failed, &outcome).await?;
         }
         // At a planned start, do not replace the plan. Nobody may be there to check it.
@@ -204,9 +207,9 @@ impl Attempt<'_> {
         let shown = catalogue::shown(plan, ledger.keys());
         let policy = self.runner.policy.current();
         let count = || ledger.activity(&ask.person, &ask.action, &ask.target, policy.counted(), now);
-        let activity = without(self.hold.write(count).await?, request, now);
+        let activity = without(self.lease.write(count).await?, request, now);
         let (version, cluster_labels) = (policy.version(), self.cluster.labels());
-        let who = self.hold.write(|| identity::who(&policy, ledger, &ask.actor)).await?;
+        let who = self.lease.write(|| identity::who(&policy, ledger, &ask.actor)).await?;
         // Ignore the identity if it belongs to another person now.
         let who = who.filter(|who| who.person == ask.person);
         let (mut decision, limits) = match &who {
@@ -233,7 +236,7 @@ impl Attempt<'_> {
         }
         loop {
             let replan = Replan { plan, shown: &shown, decision: &decision, policy: version };
-            let outcome = self.hold.write(|| ledger.replan(fence, replan, &limits, now)).await?;
+            let outcome = self.lease.write(|| ledger.replan(fence, replan, &limits, now)).await?;
             match outcome {
                 Replanned::Stored(_) => return Ok(Exit::Replanned),
                 Replanned::Cancelled(by) => {

@@ -5,11 +5,10 @@
 //! By default, it then replaces no other pods.
 
 use super::attempt::Attempt;
-use super::condition::{Holding, number, observed};
+use super::condition::{ConditionState, number, observed};
 use super::effect::{status_condition, uid};
-use super::pods::in_trouble;
 use crate::json::{has_condition, items};
-use crate::objects::{Selector, pods_of, text};
+use crate::objects::{Selector, in_trouble, pods_of, text};
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, Step};
@@ -25,17 +24,17 @@ const REVISIONS: u32 = 500;
 const NAMED: usize = 10;
 
 impl Attempt<'_> {
-    /// Checks the pods of an incomplete rollout. `why` says what is missing.
-    /// Deletes the pods that block the rollout, if the plan allows that.
-    /// The rollout of a DaemonSet is complete without the nodes that are down.
+    /// Checks the pods of an incomplete rollout, and deletes those that block it if the plan allows
+    /// that. A DaemonSet's rollout counts as complete without the nodes that are down. `why`
+    /// explains why the rollout is incomplete.
     pub async fn unblock(
         &self,
         object: &ObjectRef,
         workload: &Value,
         why: String,
         elapsed: Duration,
-    ) -> Holding {
-        let waits = Holding::Waiting(why);
+    ) -> ConditionState {
+        let waits = ConditionState::Waiting(why);
         if !observed(workload) {
             return waits;
         }
@@ -48,7 +47,7 @@ impl Attempt<'_> {
                 let Some(newest) = newest else { return waits };
                 let daemons = Daemons::new(workload, &pods, &down, &newest, Timestamp::now());
                 if daemons.outdated.is_empty() && daemons.unavailable <= 0 {
-                    return Holding::Holds;
+                    return ConditionState::Holds;
                 }
                 daemons.blocking()
             }
@@ -58,7 +57,7 @@ impl Attempt<'_> {
         if blocking.is_empty() || !self.plan().steps.iter().any(is_allowed) {
             return waits;
         }
-        let cluster = if self.is_undoing { Ok(self.cluster.clone()) } else { self.of_requester() };
+        let cluster = if self.is_undoing { Ok(self.cluster.clone()) } else { self.cluster_as_requester() };
         let mut names = Vec::new();
         for pod in blocking {
             let name = text(pod, "/metadata/name");
@@ -71,12 +70,14 @@ impl Attempt<'_> {
                 Err(error) => Err(error.to_string()),
             };
             if let Err(error) = deleted {
-                return Holding::Waiting(format!("{name} blocks the rollout and cannot be deleted: {error}"));
+                return ConditionState::Waiting(format!(
+                    "{name} blocks the rollout and cannot be deleted: {error}"
+                ));
             }
             tracing::info!(pod = name, "replacing a pod that blocks a rollout");
             names.push(name);
         }
-        Holding::Waiting(format!("replacing {}, which blocked the rollout", names.join(", ")))
+        ConditionState::Waiting(format!("replacing {}, which blocked the rollout", names.join(", ")))
     }
 
     /// Returns the nodes that a verified rollout has not reached: `node-3, which is down`.
@@ -137,7 +138,8 @@ fn stuck<'a>(set: &Value, pods: &'a [Value], waited: Duration) -> Option<&'a Val
     let spec = &set["spec"];
     let replicas = spec["replicas"].as_u64().unwrap_or(1) as usize;
     let is_rolling = spec["updateStrategy"]["type"] != "OnDelete";
-    // The controller first creates missing pods. With `Parallel`, it waits for none.
+    // No pod blocks the StatefulSet while pods are missing, because the controller creates those
+    // first. With the policy `Parallel`, the controller never waits for a pod.
     if spec["podManagementPolicy"] == "Parallel" || !is_rolling || pods.len() < replicas {
         return None;
     }
@@ -194,8 +196,9 @@ impl<'a> Daemons<'a> {
             .filter(is_available)
             .collect::<Vec<_>>();
         let lost = down.len() as i64;
-        // The desired number includes nodes that are down only if the pods tolerate all taints.
-        // Otherwise, their pods count as misscheduled.
+        // Expect no pods on nodes that are down. Kubernetes already excludes some of these nodes
+        // from `desired`, and counts their pods as misscheduled. Add those back, so that they are
+        // not subtracted twice.
         let wanted = desired - lost + number(set, "/status/numberMisscheduled");
         Daemons {
             unavailable: wanted - available.len() as i64,

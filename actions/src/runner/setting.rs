@@ -8,9 +8,9 @@ use super::question::PEOPLE_DECIDE_WITHIN;
 use super::undo::Undone;
 use crate::objects::redact;
 use crate::outside::CallError;
-use crate::runner::attempt::{Attempt, StepResult, pace};
+use crate::runner::attempt::{Attempt, StepResult, UndoReason, backoff};
 use crate::runner::effect::StepOutcome;
-use crate::runner::hold::Result;
+use crate::runner::lease::Result;
 use crate::runner::messages;
 use crate::words;
 use http::Method;
@@ -30,8 +30,8 @@ enum Setting {
 }
 
 impl Attempt<'_> {
-    /// Returns true if a `GET` of the same address shows what a call has written.
-    /// Reads nothing and returns false if the plan cannot undo the call.
+    /// Returns true if a `GET` of the service shows the setting that this step wrote. Returns false
+    /// without a call if the plan has no undo for the step.
     pub async fn is_visible(&self, phase: Phase, index: u32) -> bool {
         let Some(step) = self.plan().step(phase, index) else { return false };
         if phase != Phase::Act || !self.plan().undo.iter().any(|undo| is_same_setting(undo, step)) {
@@ -53,7 +53,7 @@ impl Attempt<'_> {
         &mut self,
         index: u32,
         undo: &Step,
-        because: &str,
+        reason: &UndoReason,
         begun: &mut bool,
     ) -> Result<Undone> {
         let known = match self.with_answers(undo) {
@@ -81,7 +81,7 @@ impl Attempt<'_> {
             },
             None => match Box::pin(self.compare(undo, &known)).await? {
                 Setting::Ours => {
-                    self.begin_undo(because, begun).await?;
+                    self.begin_undo(reason, begun).await?;
                     self.intend_outside(Phase::Undo, index).await?;
                     Box::pin(self.outside(Phase::Undo, index, &known)).await?
                 }
@@ -94,7 +94,7 @@ impl Attempt<'_> {
                     return Ok(Undone::Refused(why));
                 }
                 Setting::Unclear(why) => {
-                    self.begin_undo(because, begun).await?;
+                    self.begin_undo(reason, begun).await?;
                     self.intend_outside(Phase::Undo, index).await?;
                     self.finish(Phase::Undo, index, StepState::Unknown, &StepOutcome::because(&why)).await?;
                     StepResult::Unknown(why)
@@ -115,7 +115,7 @@ impl Attempt<'_> {
         };
         let (mut ours, mut is_visible) = (Value::Null, false);
         for record in self.written_like(undo) {
-            is_visible |= record.outcome.as_ref().is_some_and(|outcome| outcome["isVisible"] == true);
+            is_visible |= StepOutcome::of(record).is_some_and(|outcome| outcome.is_visible);
             let written = self.plan().step(record.phase, record.index).map(|step| self.with_answers(step));
             let Some(Ok(written)) = written else { continue };
             if let Step::Http { body, .. } = &*written {
@@ -127,8 +127,8 @@ impl Attempt<'_> {
                 "the run computed the new value, so Petrel cannot compare it".into(),
             ));
         }
-        let give_up = Instant::now() + self.patience();
-        let mut pace = pace();
+        let give_up = Instant::now() + self.cluster_timeout();
+        let mut backoff = backoff();
         loop {
             match self.read_setting(address).await {
                 Ok(now) if contains(&now, &ours) => return Ok(Setting::Ours),
@@ -139,7 +139,7 @@ impl Attempt<'_> {
                     return Ok(Setting::Unclear(why.into()));
                 }
                 Err(CallError::NotSent(_) | CallError::Lost(_)) if Instant::now() < give_up => {
-                    self.hold.pause(pace.next()).await?;
+                    self.lease.pause(backoff.next()).await?;
                 }
                 Err(error) => return Ok(Setting::Unclear(error.to_string())),
             }
@@ -158,8 +158,8 @@ impl Attempt<'_> {
         all
     }
 
-    /// Asks people whether Petrel may restore the old value.
-    /// Returns only if nobody decided in time. The text is the reason for the run's message.
+    /// Pauses the run to ask people whether Petrel may restore the old value of a setting. If
+    /// nobody decides in time, returns the explanation for the run's final message.
     pub async fn ask_to_overwrite(&self, index: u32, why: String) -> Result<String> {
         let asked_at = self.record(Phase::Undo, index).and_then(|record| record.ended_at);
         if let Some((asked_at, until)) = asked_at.map(|at| (at, at + PEOPLE_DECIDE_WITHIN))

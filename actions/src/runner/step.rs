@@ -5,10 +5,10 @@ use super::effect::ChangeEvidence;
 use super::messages::EXPIRED;
 use crate::cluster::{Cluster, ClusterError, ExecLimits};
 use crate::live;
-use crate::runner::attempt::{Attempt, StepResult, pace};
+use crate::runner::attempt::{Attempt, StepResult, backoff};
 use crate::runner::effect;
 use crate::runner::effect::{Intent, StepOutcome};
-use crate::runner::hold::{Pace, Result};
+use crate::runner::lease::{Backoff, Result};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, Phase, Step, filled, has_placeholder, placeholders};
 use serde_json::Value;
@@ -23,8 +23,8 @@ pub(super) const EXEC: ExecLimits = ExecLimits { takes: Duration::from_secs(300)
 /// The label of the signature in [`StepOutcome::unscaled`].
 pub(super) const UNSCALED: &str = "spec without replicas";
 
-/// How long after the end of the approval another worker may still make the first change.
-/// Another worker makes the first change only if the worker that began it has crashed.
+/// Grace period after an approval expires. During it, a worker may still complete a first change
+/// that a crashed worker began.
 pub(super) const RESCUE_WITHIN: SignedDuration = SignedDuration::from_secs(60);
 
 struct StepContext<'a> {
@@ -38,6 +38,19 @@ struct StepContext<'a> {
     open: bool,
     /// True if the approval has expired. If the change has not happened, it must not be made (G2).
     expired: bool,
+    /// The resource version that the change requires.
+    version: Option<String>,
+    /// True if the object must be read before the change is sent.
+    must_read: bool,
+}
+
+/// What a step does after one call of the cluster.
+enum AfterCall {
+    /// The step has this result. The value is its object, if the call returned it.
+    End(StepResult, Option<Value>),
+    /// The object does not contain the change yet.
+    Send,
+    Retry(ClusterError),
 }
 
 impl StepContext<'_> {
@@ -58,12 +71,22 @@ impl Attempt<'_> {
     ) -> Result<StepResult> {
         let Some(object) = step.object() else { return Ok(StepResult::Failed(NO_OBJECT.into())) };
         let intent = Intent::new(effect::step_key(self.request(), phase, index), seen);
-        self.hold.go_on()?;
+        self.lease.ensure_active()?;
         let intended_at = self.intend(phase, index, &intent).await?;
         let version = intent.resource_version.clone();
-        let context =
-            StepContext { phase, index, step, object, intent, intended_at, open: false, expired: false };
-        Box::pin(self.take(context, version, false)).await
+        let context = StepContext {
+            phase,
+            index,
+            step,
+            object,
+            intent,
+            intended_at,
+            open: false,
+            expired: false,
+            version,
+            must_read: false,
+        };
+        Box::pin(self.take(context)).await
     }
 
     /// Continues a step that an earlier worker began.
@@ -75,13 +98,24 @@ impl Attempt<'_> {
         let Some((intent, intended_at)) =
             record.and_then(|record| Some((read(&record.intent)?, record.intended_at)))
         else {
-            return Ok(StepResult::Unknown("its stored intent cannot be read".into()));
+            return Ok(StepResult::Unknown("Petrel cannot read its record of how the step began".into()));
         };
-        tracing::info!(step = index, "an earlier worker began this step; reading back first");
+        tracing::info!(step = index, "an earlier worker began this step; checking whether it took effect");
         let is_first = phase == Phase::Act && !self.has_tried_a_change(Some(index));
         let expired = is_first && Timestamp::now() >= self.claim.start_by + RESCUE_WITHIN;
-        let context = StepContext { phase, index, step, object, intent, intended_at, open: true, expired };
-        Box::pin(self.take(context, None, true)).await
+        let context = StepContext {
+            phase,
+            index,
+            step,
+            object,
+            intent,
+            intended_at,
+            open: true,
+            expired,
+            version: None,
+            must_read: true,
+        };
+        Box::pin(self.take(context)).await
     }
 
     /// Sends the change and reads it back until the outcome is known or the time is over.
@@ -89,75 +123,34 @@ impl Attempt<'_> {
         level = "debug", name = "step", skip_all,
         fields(petrel.phase = context.phase.as_str(), petrel.step = context.index + 1)
     )]
-    async fn take(
-        &mut self,
-        mut context: StepContext<'_>,
-        mut version: Option<String>,
-        mut read: bool,
-    ) -> Result<StepResult> {
+    async fn take(&mut self, mut context: StepContext<'_>) -> Result<StepResult> {
         let began = Instant::now();
-        let give_up = began + self.patience();
-        let (mut pace, mut has_warned) = (pace(), false);
+        let give_up = began + self.cluster_timeout();
+        let (mut backoff, mut has_warned) = (backoff(), false);
         // Retry quickly after a conflict, to get in between a busy controller's writes.
-        let mut busy = Pace::new(Duration::from_millis(5), Duration::from_millis(250));
+        let mut busy = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));
         let (taken, seen) = loop {
-            let step = match self.ready(context.step, read).await {
+            let step = match self.ready(context.step, context.must_read).await {
                 Ok(step) => step,
                 Err(NotReady::Now(_)) if Instant::now() < give_up => {
-                    self.hold.pause(pace.next()).await?;
+                    self.lease.pause(backoff.next()).await?;
                     continue;
                 }
                 Err(NotReady::Now(why) | NotReady::Ever(why)) => break (context.given_up(why), None),
             };
-            let error = if read {
-                let seen = match self.cluster.get(context.object).await {
-                    Err(ClusterError::NotFound { .. }) => Ok(None),
-                    seen => seen.map(Some),
-                };
-                match seen {
-                    Ok(seen) => {
-                        if let Err(taken) = self.reading(&context, &step, seen.as_ref()) {
-                            break (taken, seen);
-                        }
-                        if seen.is_some() {
-                            let now = Intent::new(String::new(), seen.as_ref());
-                            (version, context.intent.is_bare) = (now.resource_version, now.is_bare);
-                        }
-                        read = false;
-                        continue;
-                    }
-                    Err(error) if self.may_retry(&error, began) => error,
-                    Err(error) => break (refused(&context, &error), None),
-                }
+            let next = if context.must_read {
+                self.read_back(&mut context, &step, began).await
             } else {
-                self.hold.go_on()?;
-                let sent = match context.phase {
-                    Phase::Act => match self.of_requester() {
-                        Ok(cluster) => send(&cluster, &step, &context.intent, version.as_deref()).await,
-                        Err(error) => Err(error),
-                    },
-                    _ => send(&self.cluster, &step, &context.intent, version.as_deref()).await,
-                };
-                match sent {
-                    Ok(seen) => break (StepResult::Done, seen),
-                    Err(error) => {
-                        context.open |= matches!(error, ClusterError::Unreachable { .. });
-                        // The object changed, already exists, or is gone. Read it to find out.
-                        read = matches!(
-                            error,
-                            ClusterError::Unreachable { .. }
-                                | ClusterError::Conflict { .. }
-                                | ClusterError::NotFound { .. }
-                        );
-                        if !read && !self.may_retry(&error, began) {
-                            break (refused(&context, &error), None);
-                        }
-                        error
-                    }
-                }
+                self.lease.ensure_active()?;
+                self.send_change(&mut context, &step, began).await
+            };
+            let error = match next {
+                AfterCall::End(taken, seen) => break (taken, seen),
+                AfterCall::Send => continue,
+                AfterCall::Retry(error) => error,
             };
             if Instant::now() >= give_up {
-                let why = format!("{error}, for {} s", began.elapsed().as_secs());
+                let why = format!("{error} (Petrel tried for {} s)", began.elapsed().as_secs());
                 break (context.given_up(why), None);
             }
             tracing::debug!(%error, step = context.index, "the step is not complete yet; retrying");
@@ -165,9 +158,9 @@ impl Attempt<'_> {
             if self.must_undo() && !busy_object && !std::mem::replace(&mut has_warned, true) {
                 self.report_late_undo(&error).await?;
             }
-            self.hold.pause(if busy_object { busy.next() } else { pace.next() }).await?;
+            self.lease.pause(if busy_object { busy.next() } else { backoff.next() }).await?;
         };
-        let mut done = match read {
+        let mut done = match context.must_read {
             true => StepOutcome::read_back(context.step, &context.intent, seen.as_ref(), Timestamp::now()),
             false => StepOutcome::done(&context.intent, seen.as_ref(), Timestamp::now()),
         };
@@ -179,6 +172,53 @@ impl Attempt<'_> {
         Ok(taken)
     }
 
+    /// Reads the step's object once, to find out whether the change has happened.
+    async fn read_back(&self, context: &mut StepContext<'_>, step: &Step, began: Instant) -> AfterCall {
+        let seen = match self.cluster.get(context.object).await {
+            Ok(seen) => Some(seen),
+            Err(ClusterError::NotFound { .. }) => None,
+            Err(error) if self.may_retry(&error, began) => return AfterCall::Retry(error),
+            Err(error) => return AfterCall::End(refused(context, &error), None),
+        };
+        if let Err(taken) = self.reading(context, step, seen.as_ref()) {
+            return AfterCall::End(taken, seen);
+        }
+        if seen.is_some() {
+            let now = Intent::new(String::new(), seen.as_ref());
+            (context.version, context.intent.is_bare) = (now.resource_version, now.is_bare);
+        }
+        context.must_read = false;
+        AfterCall::Send
+    }
+
+    /// Sends the change once. Only the steps of the plan use the requester's permissions.
+    async fn send_change(&self, context: &mut StepContext<'_>, step: &Step, began: Instant) -> AfterCall {
+        let version = context.version.as_deref();
+        let sent = match context.phase {
+            Phase::Act => match self.cluster_as_requester() {
+                Ok(cluster) => send(&cluster, step, &context.intent, version).await,
+                Err(error) => Err(error),
+            },
+            _ => send(&self.cluster, step, &context.intent, version).await,
+        };
+        let error = match sent {
+            Ok(seen) => return AfterCall::End(StepResult::Done, seen),
+            Err(error) => error,
+        };
+        context.open |= matches!(error, ClusterError::Unreachable { .. });
+        // After these errors, read the object again to see whether it was changed, created or
+        // deleted.
+        context.must_read = matches!(
+            error,
+            ClusterError::Unreachable { .. } | ClusterError::Conflict { .. } | ClusterError::NotFound { .. }
+        );
+        if context.must_read || self.may_retry(&error, began) {
+            AfterCall::Retry(error)
+        } else {
+            AfterCall::End(refused(context, &error), None)
+        }
+    }
+
     /// Checks whether an object that was read back contains the change.
     /// `Ok` means that the change must be sent.
     fn reading(
@@ -188,7 +228,7 @@ impl Attempt<'_> {
         seen: Option<&Value>,
     ) -> Result<(), StepResult> {
         match effect::classify(step, &context.intent, seen, context.intended_at, Timestamp::now()) {
-            // The pod does not show whether the command ran.
+            // The result is unknown, because a pod does not show whether a command has run in it.
             ChangeEvidence::NotYet if context.expired && matches!(step, Step::Exec { .. }) => {
                 Err(StepResult::Unknown(
                     "the approval expired before another worker could repeat the command".into(),
@@ -199,7 +239,7 @@ impl Attempt<'_> {
             ChangeEvidence::Ours => Err(StepResult::Done),
             ChangeEvidence::Overtaken => {
                 let what = format!("{} {}", context.object.kind, context.object.name);
-                let moved = match (context.step, seen) {
+                let why = match (context.step, seen) {
                     (Step::Create { .. }, Some(_)) => {
                         format!("{what} already exists, created by someone else")
                     }
@@ -207,14 +247,14 @@ impl Attempt<'_> {
                         format!("{what} does not exist, but it may have been created, used and deleted since")
                     }
                     (_, None) => format!("{what} no longer exists"),
-                    (_, Some(_)) => format!("{what} was changed by someone else between approval and action"),
+                    (_, Some(_)) => format!("{what} was changed by someone else after the approval"),
                 };
                 // If another object has this name, no attempt of this step can have created it.
                 let ours_is_out = matches!(context.step, Step::Create { .. }) && seen.is_some();
                 Err(match (context.open, ours_is_out) {
-                    (_, true) => StepResult::Failed(moved),
-                    (true, false) => StepResult::Unknown(moved),
-                    (false, false) => StepResult::Moved(moved),
+                    (_, true) => StepResult::Failed(why),
+                    (true, false) => StepResult::Unknown(why),
+                    (false, false) => StepResult::Conflict(why),
                 })
             }
         }
@@ -237,7 +277,7 @@ impl Attempt<'_> {
         placeholders(body, &mut reads);
         let count = reads.len();
         // Use the requester's permissions, so that they do not learn what only Petrel may read.
-        let live = match self.of_requester() {
+        let live = match self.cluster_as_requester() {
             Ok(cluster) => live::read(&cluster, reads).await,
             Err(error) => return Err(NotReady::Now(error.to_string())),
         };

@@ -1,11 +1,12 @@
 //! Executes the cleanup steps (`on stop`) of a run that ends before its last step.
 
 use super::attempt::recorded_why;
-use super::condition::Holding;
+use super::condition::ConditionState;
 use super::live;
-use crate::runner::attempt::{Attempt, ObjectState, StepResult, pace};
+use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff};
 use crate::runner::effect::StepOutcome;
-use crate::runner::hold::Result;
+use crate::runner::lease::Result;
+use crate::runner::messages;
 use crate::{live as state, words};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Condition, Ended, Formula, Phase, Step, StepState};
@@ -30,7 +31,7 @@ impl Attempt<'_> {
             return Ok(ended);
         }
         let Some(why) = self.clean_up().await? else { return Ok(ended) };
-        let note = |note: String| format!("{}. {why}", note.trim_end_matches('.'));
+        let note = |note: String| format!("{}. {}", note.trim_end_matches('.'), messages::plain(&why));
         Ok(match ended {
             Ended::Unknown(so_far) => Ended::Unknown(note(so_far)),
             Ended::Failed(so_far) | Ended::RolledBack(so_far) | Ended::Cancelled(so_far) => {
@@ -46,9 +47,9 @@ impl Attempt<'_> {
     pub async fn clean_up(&mut self) -> Result<Option<String>> {
         let has_tried_a_change = self.has_tried_a_change(None);
         for (when, mut steps) in self.plan().on_stop(&self.records) {
-            // The cleanup checks no freeze, expiry or plan, so it must not make the first change
-            // (G2, G3).
-            // Skip its waits too, because they wait for the effects of the skipped changes.
+            // If the run has changed nothing, skip the cleanup's changes: no freeze, expiry or plan
+            // check would protect them (G2, G3). Also skip its waits, which depend on these
+            // changes.
             if !has_tried_a_change {
                 steps.retain(|(_, step)| !step.is_change() && !matches!(step, Step::Wait { .. }));
             }
@@ -78,8 +79,8 @@ impl Attempt<'_> {
     /// Evaluates the condition of an `on stop` block with the live state.
     /// Waits while the cluster or a metric does not respond.
     async fn needs(&self, when: &Formula) -> Result<IsCleanupNeeded> {
-        let give_up = Instant::now() + self.patience();
-        let mut pace = pace();
+        let give_up = Instant::now() + self.cluster_timeout();
+        let mut backoff = backoff();
         let when = match self.formula_with_answers(when) {
             Ok(when) => when,
             Err(why) => return Ok(IsCleanupNeeded::Unclear(why)),
@@ -96,7 +97,7 @@ impl Attempt<'_> {
             if Instant::now() >= give_up {
                 return Ok(IsCleanupNeeded::Unclear(why));
             }
-            self.hold.pause(pace.next()).await?;
+            self.lease.pause(backoff.next()).await?;
         }
     }
 
@@ -129,8 +130,8 @@ impl Attempt<'_> {
     }
 
     async fn clean_up_object(&mut self, index: u32, step: &Step) -> Result<StepResult> {
-        let give_up = Instant::now() + self.patience();
-        let mut pace = pace();
+        let give_up = Instant::now() + self.cluster_timeout();
+        let mut backoff = backoff();
         loop {
             let seen = match self.read(step).await? {
                 ObjectState::Object(seen) => seen,
@@ -139,7 +140,9 @@ impl Attempt<'_> {
                 ObjectState::Unreadable(why) => return Ok(StepResult::Failed(why)),
             };
             match self.first_try(Phase::Stop, index, step, Some(&seen)).await? {
-                StepResult::Moved(_) if Instant::now() < give_up => self.hold.pause(pace.next()).await?,
+                StepResult::Conflict(_) if Instant::now() < give_up => {
+                    self.lease.pause(backoff.next()).await?
+                }
                 taken => return Ok(taken),
             }
         }
@@ -153,17 +156,19 @@ impl Attempt<'_> {
     ) -> Result<StepResult> {
         let since = self.record(Phase::Stop, index).map_or_else(Timestamp::now, |record| record.intended_at);
         let until = since + SignedDuration::from_secs(within_s.into());
-        let mut pace = pace();
+        let mut backoff = backoff();
         let taken = loop {
-            self.hold.go_on()?;
+            self.lease.ensure_active()?;
             let is_over = Timestamp::now() >= until;
             match live::look(&self.cluster, conditions, is_over).await {
-                Holding::Holds => break StepResult::Done,
-                Holding::Fails(why) => break StepResult::Failed(why),
-                Holding::Waiting(why) | Holding::Inconclusive(why) if is_over => {
+                ConditionState::Holds => break StepResult::Done,
+                ConditionState::Fails(why) => break StepResult::Failed(why),
+                ConditionState::Waiting(why) | ConditionState::Inconclusive(why) if is_over => {
                     break StepResult::Failed(format!("time is up: {why}"));
                 }
-                Holding::Waiting(_) | Holding::Inconclusive(_) => self.hold.pause(pace.next()).await?,
+                ConditionState::Waiting(_) | ConditionState::Inconclusive(_) => {
+                    self.lease.pause(backoff.next()).await?
+                }
             }
         };
         self.store_result(Phase::Stop, index, &taken, StepOutcome::default()).await?;

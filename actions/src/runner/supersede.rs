@@ -1,5 +1,6 @@
-//! After a success, cancels the requests that wait for approval of the same change.
-//! This only saves people a vote. If it is missed, the check before the first change ends them.
+//! After a successful run, cancels the waiting requests that it has made unnecessary. This only
+//! saves people a needless vote. A request that is not cancelled here still ends at the check
+//! before its first change.
 
 use super::worker::Runner;
 use crate::catalogue::{self, PlanContext, PlanError};
@@ -7,7 +8,9 @@ use crate::{gate, identity};
 use jiff::Timestamp;
 use ledger::{LedgerError, MaskedPlan, Request, RequestFilter, RequestState, UndoWhen};
 
-/// Cancels the waiting requests whose change the run of `done` has just made.
+const SAME_CHANGE: &str = "has made the same change";
+
+/// Cancels the waiting requests that the run of `done` has just made unnecessary.
 pub(super) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), LedgerError> {
     if !has_no_second_effect(&done.plan) {
         return Ok(());
@@ -19,19 +22,24 @@ pub(super) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), L
         ..RequestFilter::default()
     };
     for waiting in runner.ledger.requests(&filter).await? {
-        if is_superseded(&waiting, done) || has_its_images(runner, &waiting, done).await {
-            runner.ledger.supersede(&waiting, done.id, Timestamp::now()).await?;
+        let how = match is_superseded(&waiting, done) {
+            true => Some(SAME_CHANGE),
+            false => outdated_release(runner, &waiting, done).await,
+        };
+        if let Some(how) = how {
+            runner.ledger.supersede(&waiting, done.id, how, Timestamp::now()).await?;
         }
     }
     Ok(())
 }
 
-/// Returns true if the same request changes nothing after this plan has succeeded.
-/// Returns false for actions that are not known to behave like that.
+/// Returns true if repeating the request would change nothing after its plan has succeeded. Returns
+/// false if that is not known for the action.
 fn has_no_second_effect(plan: &MaskedPlan) -> bool {
     let sets_a_state = match plan.action.as_str() {
         "rollback" | "set-image" | "pause" | "resume" => true,
-        // A relative change such as `+2` is a text.
+        // Only an absolute number of replicas is safe to repeat. A relative change such as `+2` is
+        // stored as a text.
         "scale" => plan.parameters["replicas"].is_number(),
         name => catalogue::action(name).is_some_and(|action| action.goes_back(&plan.parameters)),
     };
@@ -47,17 +55,22 @@ fn is_superseded(waiting: &Request, done: &Request) -> bool {
         && plan.steps == done.plan.steps
 }
 
-/// Returns true if `waiting` is a `set-image`, and the rollback `done` has set the same images.
-async fn has_its_images(runner: &Runner, waiting: &Request, done: &Request) -> bool {
+/// Returns why a waiting `set-image` or `rollback` is obsolete now that the request `done` has
+/// changed the release. Returns `None` if a new plan shows that it is still needed.
+async fn outdated_release(runner: &Runner, waiting: &Request, done: &Request) -> Option<&'static str> {
     let (ask, plan) = (&waiting.ask, &waiting.plan);
-    let is_candidate = plan.action == "set-image" && done.plan.action == "rollback";
-    if !is_candidate || !has_no_second_effect(plan) || !may_cancel(waiting, done) {
-        return false;
+    let is_release = |plan: &MaskedPlan| matches!(plan.action.as_str(), "set-image" | "rollback");
+    if !(is_release(plan)
+        && is_release(&done.plan)
+        && has_no_second_effect(plan)
+        && may_cancel(waiting, done))
+    {
+        return None;
     }
     let policy = runner.policy.current();
-    let Some(action) = catalogue::action(&plan.action) else { return false };
-    let Ok(cluster) = runner.clusters.get(&plan.target.cluster) else { return false };
-    let Ok(cluster) = identity::cluster_for(&ask.person, &policy, &cluster) else { return false };
+    let action = catalogue::action(&plan.action)?;
+    let cluster = runner.clusters.get(&plan.target.cluster).ok()?;
+    let cluster = identity::cluster_for(&ask.person, &policy, &cluster).ok()?;
     let context = PlanContext {
         action: action.name(),
         cluster: &cluster,
@@ -70,14 +83,23 @@ async fn has_its_images(runner: &Runner, waiting: &Request, done: &Request) -> b
         approved: None,
         ledger: Some(&runner.ledger),
     };
-    matches!(action.plan(context).await, Err(PlanError::Nothing(_)))
+    let planned = action.plan(context).await;
+    match planned {
+        Err(PlanError::Nothing(_)) => Some(SAME_CHANGE),
+        // One step back would now lead to the release that the rollback was meant to remove.
+        Ok(anew) if action.goes_back(&plan.parameters) => {
+            let steps = &catalogue::shown(&anew, runner.ledger.keys()).plan.steps;
+            (*steps != plan.steps).then_some("has already replaced the release")
+        }
+        _ => None,
+    }
 }
 
 /// Returns true if `waiting` has the target of `done`, is not automatic and has no planned start.
 fn may_cancel(waiting: &Request, done: &Request) -> bool {
     let ask = &waiting.ask;
-    // Healing rules and schedules withdraw their own requests. They would take a cancellation for
-    // a person's refusal.
+    // Leave requests of healing rules and schedules alone. They withdraw their own requests, and
+    // would mistake a cancellation for a person's refusal.
     let is_automatic = ask.actor.is_alert() || matches!(ask.actor.kind(), "schedule" | "forecast");
     !is_automatic && ask.not_before.is_none() && waiting.plan.target == done.plan.target
 }

@@ -4,17 +4,16 @@
 use super::step::RESCUE_WITHIN;
 use crate::cluster::ClusterError;
 use crate::gitops;
-use crate::runner::attempt::{Attempt, ObjectState, StepResult, is_transient, pace};
-use crate::runner::hold::{Exit, Result};
+use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff, is_transient};
+use crate::runner::lease::{Exit, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Ended, ObjectRef, PatchKind, Phase, RunWait};
 use tokio::time::Instant;
 
 impl Attempt<'_> {
-    /// Pauses the tool, or resumes it in the undo phase.
-    /// `owner` is the object that contains the tool's settings.
-    /// The object shows which requests need the pause, so both can be repeated after a crash.
+    /// Pauses a GitOps tool, or resumes it in the undo phase. Safe to repeat after a crash, because
+    /// the tool's object `owner` records which requests need the pause.
     pub async fn suspend(&self, phase: Phase, owner: &ObjectRef) -> Result<StepResult> {
         let (resumes, request) = (phase == Phase::Undo, self.request().id);
         let what = format!("{} {}", owner.kind, owner.name);
@@ -23,10 +22,10 @@ impl Attempt<'_> {
             // The result `Unknown` makes the run resume the tool.
             return Ok(StepResult::Unknown(messages::EXPIRED.into()));
         }
-        let give_up = Instant::now() + self.patience();
-        let (mut pace, mut is_open) = (pace(), false);
+        let give_up = Instant::now() + self.cluster_timeout();
+        let (mut backoff, mut is_open) = (backoff(), false);
         loop {
-            self.hold.go_on()?;
+            self.lease.ensure_active()?;
             let error = match self.cluster.get(owner).await {
                 Ok(seen) => {
                     let body = match resumes {
@@ -38,7 +37,8 @@ impl Attempt<'_> {
                     };
                     let Some(mut body) = body else { return Ok(StepResult::Done) };
                     body["metadata"]["resourceVersion"] = seen["metadata"]["resourceVersion"].clone();
-                    let cluster = if resumes { Ok(self.cluster.clone()) } else { self.of_requester() };
+                    let cluster =
+                        if resumes { Ok(self.cluster.clone()) } else { self.cluster_as_requester() };
                     let sent = match cluster {
                         Ok(cluster) => cluster.patch(owner, PatchKind::Merge, &body, false).await,
                         Err(error) => Err(error),
@@ -54,7 +54,7 @@ impl Attempt<'_> {
             };
             is_open |= matches!(error, ClusterError::Unreachable { .. });
             if is_transient(&error) && Instant::now() < give_up {
-                self.hold.pause(pace.next()).await?;
+                self.lease.pause(backoff.next()).await?;
                 continue;
             }
             return Ok(match (resumes, is_open) {

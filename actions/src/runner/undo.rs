@@ -2,16 +2,17 @@
 
 use super::attempt::recorded_why;
 use super::condition;
-use super::condition::{Holding, LastWrites, VerifyOutcome};
+use super::condition::{ConditionState, LastWrites, VerifyOutcome};
+use super::messages::NOT_UNDONE;
 use super::step::UNSCALED;
 use crate::gitops;
 use crate::objects::WORKLOADS;
-use crate::runner::attempt::{Attempt, ObjectState, StepResult, pace};
+use crate::runner::attempt::{Attempt, ObjectState, StepResult, UndoReason, backoff};
 use crate::runner::effect::{Intent, StepOutcome};
-use crate::runner::hold::{Exit, Result};
+use crate::runner::lease::{Exit, Result};
 use crate::runner::{effect, messages};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Condition, Ended, ObjectRef, Phase, Step, StepRecord, StepState};
+use ledger::{Condition, Ended, ObjectRef, Phase, RunFailure, Step, StepRecord, StepState, UndoCause};
 use serde_json::{Value, json};
 
 /// How long to wait until a resumed GitOps tool has synced.
@@ -50,100 +51,159 @@ pub(super) enum Undone {
     Undecided(String),
 }
 
+impl From<StepResult> for Undone {
+    fn from(result: StepResult) -> Undone {
+        match result {
+            StepResult::Unknown(why) => Undone::Unknown(why),
+            StepResult::Failed(why) => Undone::Failed(why),
+            result => result.failure_reason().map_or(Undone::Done, Undone::Refused),
+        }
+    }
+}
+
+/// The results of all undo steps of a run.
+#[derive(Default)]
+struct UndoResults {
+    done: Vec<Step>,
+    /// Why steps had nothing to restore.
+    needless: Vec<String>,
+    /// The objects that no longer exist.
+    gone: Vec<ObjectRef>,
+    /// Why steps were refused or have failed.
+    refused: Vec<String>,
+    has_failed: bool,
+    /// The index of the first step whose result is unknown, with the reason.
+    unknown: Option<(u32, String)>,
+}
+
 impl Attempt<'_> {
     /// Undoes the changes of this run, and returns the result of the run.
     /// If one undo step is not possible, the others still run.
     #[tracing::instrument(level = "debug", skip_all)]
-    pub async fn undo(&mut self, because: String) -> Result<Exit> {
-        let plan = self.plan();
-        let (mut done, mut needless, mut refused) = (Vec::new(), Vec::new(), Vec::new());
+    pub async fn undo(&mut self, reason: UndoReason) -> Result<Exit> {
         // If a cancellation caused this undo, it must not also stop the verification of the undo.
-        let may_cancel = self.hold.cancelled().is_none();
-        // At the planned end of a temporary change, having nothing to undo is also a success.
-        // The stored reason is not signed, so check the records too (G10).
-        let on_time = because == messages::TIME_IS_OVER && self.is_temporary() && self.has_acted();
+        let may_cancel = self.lease.cancelled().is_none();
+        // Detect the planned end of a temporary change, where having nothing to undo is a success.
+        // Check the signed step records too, because the stored reason is not signed (G10).
+        let on_time = reason.cause == UndoCause::TimeIsOver && self.is_temporary() && self.has_acted();
+        let mut results = UndoResults::default();
         if !on_time {
-            refused.extend(Box::pin(self.clean_up()).await?);
+            results.refused.extend(Box::pin(self.clean_up()).await?);
         }
         self.is_undoing = true;
+        self.undo_all(&reason, &mut results).await?;
+        if let Some(ended) = self.incomplete_undo(&reason, &results, on_time) {
+            return Ok(Exit::Ended(ended));
+        }
+        let trouble = self.verify_undo(&results.done, may_cancel).await?;
+        if let Some(paused) = self.paused_with_change(&results.done).await? {
+            let because = messages::plain(&reason.text);
+            let note = format!(
+                "{because}. {NOT_UNDONE}: {paused} is paused. Its template is restored, but its pods keep the change until somebody resumes it."
+            );
+            return Ok(Exit::Ended(Ended::With(RunFailure::UndoFailed, note)));
+        }
+        let (plan, is_healthy) = (self.plan(), trouble.is_none());
+        // A drill that nobody repairs fails its verification, which is a normal end.
+        let is_unverified = reason.cause == UndoCause::VerificationFailed && plan.fault().is_none();
+        let note = messages::rolled_back(plan, reason.cause, &reason.text, trouble);
+        Ok(Exit::Ended(match (is_unverified, is_healthy) {
+            (_, true) if on_time => Ended::Succeeded,
+            (true, true) => Ended::With(RunFailure::UnverifiedUndone, note),
+            (true, false) => Ended::With(RunFailure::UnverifiedUnhealthy, note),
+            (false, _) => Ended::RolledBack(note),
+        }))
+    }
+
+    /// Executes the undo steps of all changes that this run has made, and adds to `results`.
+    async fn undo_all(&mut self, reason: &UndoReason, results: &mut UndoResults) -> Result<()> {
+        let plan = self.plan();
         let (ledger, request) = (&self.runner.ledger, self.request().id);
-        let is_merged = self.is_temporary() && self.hold.write(|| ledger.is_merged(request)).await?;
+        let is_merged = self.is_temporary() && self.lease.write(|| ledger.is_merged(request)).await?;
         let mut begun = self.claim.run.phase == Phase::Undo;
-        let (mut unknown, mut undecided, mut has_failed) = (None, Vec::new(), false);
-        let mut gone = Vec::new();
+        let mut undecided = Vec::new();
         for index in plan.undoable(&self.records) {
             let step = &plan.undo[index];
             if is_merged && step.object().is_some() {
-                needless.push("the manifests contain the change now".into());
+                results.needless.push("the manifests contain the change now".into());
                 continue;
             }
-            match Box::pin(self.undo_one(index as u32, step, &because, &mut begun)).await? {
-                Undone::Done => done.push(step.clone()),
-                Undone::Needless(why) => needless.push(why),
+            match Box::pin(self.undo_one(index as u32, step, reason, &mut begun)).await? {
+                Undone::Done => results.done.push(step.clone()),
+                Undone::Needless(why) => results.needless.push(why),
                 Undone::Gone => {
-                    gone.extend(step.object());
-                    needless.push(format!("{} no longer exists", name(step)));
+                    results.gone.extend(step.object().cloned());
+                    results.needless.push(format!("{} no longer exists", name(step)));
                 }
-                Undone::Refused(why) => refused.push(why),
+                Undone::Refused(why) => results.refused.push(why),
                 Undone::Failed(why) => {
-                    has_failed = true;
-                    refused.push(why);
+                    results.has_failed = true;
+                    results.refused.push(why);
                 }
-                Undone::Unknown(why) => unknown = unknown.or(Some((index as u32, why))),
+                Undone::Unknown(why) => {
+                    results.unknown.get_or_insert((index as u32, why));
+                }
                 Undone::Undecided(why) => undecided.push((index as u32, why)),
             }
         }
         for (index, why) in undecided {
-            refused.push(self.ask_to_overwrite(index, why).await?);
+            results.refused.push(self.ask_to_overwrite(index, why).await?);
         }
+        Ok(())
+    }
+
+    /// Returns the end of a run whose undo is incomplete, or `None` if the undo is complete.
+    fn incomplete_undo(&self, reason: &UndoReason, results: &UndoResults, on_time: bool) -> Option<Ended> {
+        let (plan, because) = (self.plan(), reason.text.as_str());
+        let UndoResults { done, needless, gone, refused, has_failed, unknown } = results;
         if let Some((index, why)) = unknown {
-            let key = effect::step_key(self.request(), Phase::Undo, index);
-            let words = messages::unknown(plan, Phase::Undo, &self.records, index, &key, &why);
-            return Ok(Exit::Ended(Ended::Unknown(format!("{because}. While undoing, {words}"))));
+            let key = effect::step_key(self.request(), Phase::Undo, *index);
+            let words = messages::unknown(plan, Phase::Undo, &self.records, *index, &key, why);
+            let because = messages::plain(because);
+            return Some(Ended::Unknown(format!("{because}. While undoing, {words}")));
         }
-        // A temporary change or a drill is reported as "Not undone" below, even if it is unknown
-        // whether the change happened.
-        if has_failed
+        // Report an unknown result if the undo failed and the change itself may not have happened.
+        // Temporary changes and drills are always reported as "Not undone" instead.
+        if *has_failed
             && !self.must_undo()
-            && let Some(note) = messages::unknown_and_undo_failed(plan, &self.records, &because, &refused)
+            && let Some(note) = messages::unknown_and_undo_failed(plan, &self.records, because, refused)
         {
-            return Ok(Exit::Ended(Ended::Unknown(note)));
+            return Some(Ended::Unknown(note));
         }
-        if refused.is_empty() && done.is_empty() && !on_time && self.has_only_patched(&gone) {
-            return Ok(Exit::Ended(Ended::Failed(messages::gone(&because, &needless))));
+        if refused.is_empty() && (on_time || !done.is_empty()) {
+            return None;
         }
-        if !refused.is_empty() || done.is_empty() && !on_time {
-            let reasons = if refused.is_empty() { needless } else { refused };
-            let note = match done.len() {
-                0 => messages::not_undone(plan, &self.records, &because, &reasons),
-                count => messages::undone_in_part(plan, &self.records, &because, count, &reasons),
-            };
-            // Only the result `Unknown` calls people and fires an alert.
-            return Ok(Exit::Ended(if has_failed { Ended::Unknown(note) } else { Ended::Failed(note) }));
+        if refused.is_empty() && self.has_only_patched(gone) {
+            return Some(Ended::Failed(messages::gone(because, needless)));
         }
+        let reasons = if refused.is_empty() { needless } else { refused };
+        let note = match done.len() {
+            0 => messages::not_undone(plan, &self.records, because, reasons),
+            count => messages::undone_in_part(plan, &self.records, because, count, reasons),
+        };
+        Some(match reason.cause {
+            _ if *has_failed => Ended::With(RunFailure::UndoFailed, note),
+            UndoCause::VerificationFailed => Ended::With(RunFailure::Unverified, note),
+            _ => Ended::Failed(note),
+        })
+    }
+
+    /// Waits for the rollouts that the undo steps have started. Returns the problem, if any.
+    async fn verify_undo(&self, done: &[Step], may_cancel: bool) -> Result<Option<String>> {
         // Wait for the sync, but ignore its result, because some applications are never in sync.
         let resumed: Vec<Condition> = done.iter().filter_map(gitops::has_synced).collect();
         if !resumed.is_empty() {
             self.watch(&resumed, Timestamp::now() + SYNCS_WITHIN, false).await?;
         }
-        let until = Timestamp::now() + SignedDuration::from_secs(i64::from(plan.verify.within_s));
-        let rollout = match self.watch(&rollouts(&done), until, may_cancel).await? {
+        let until = Timestamp::now() + self.verified_within();
+        Ok(match self.watch(&rollouts(done), until, may_cancel).await? {
             VerifyOutcome::Fails(trouble) | VerifyOutcome::Unknown(trouble) => Some(trouble),
             VerifyOutcome::Reverted(tool) => Some(format!("{tool} has overwritten the undo")),
             VerifyOutcome::Cancelled(by) => {
                 Some(self.name_of(&by).await + " stopped the check of the rollout")
             }
             VerifyOutcome::Holds => None,
-        };
-        if let Some(paused) = self.paused_with_change(&done).await? {
-            return Ok(Exit::Ended(Ended::Unknown(format!(
-                "{because}. Not undone: {paused} is paused. Its template is restored, but its pods keep the change until somebody resumes it."
-            ))));
-        }
-        Ok(Exit::Ended(match rollout {
-            None if on_time => Ended::Succeeded,
-            rollout => Ended::RolledBack(messages::rolled_back(plan, &because, rollout)),
-        }))
+        })
     }
 
     /// Returns the name of a paused Deployment whose pods do not get the restored template.
@@ -160,9 +220,15 @@ impl Attempt<'_> {
         Ok(None)
     }
 
-    async fn undo_one(&mut self, index: u32, step: &Step, because: &str, begun: &mut bool) -> Result<Undone> {
+    async fn undo_one(
+        &mut self,
+        index: u32,
+        step: &Step,
+        reason: &UndoReason,
+        begun: &mut bool,
+    ) -> Result<Undone> {
         if matches!(step, Step::Http { .. }) {
-            return Box::pin(self.undo_setting(index, step, because, begun)).await;
+            return Box::pin(self.undo_setting(index, step, reason, begun)).await;
         }
         let record = self.record(Phase::Undo, index);
         let taken = match record.map(|record| record.state) {
@@ -174,71 +240,71 @@ impl Attempt<'_> {
             // An earlier worker crashed after it stored the outcome, and before the run ended.
             Some(StepState::Failed) => StepResult::Failed(recorded_why(record)),
             Some(StepState::Unknown) => StepResult::Unknown(recorded_why(record)),
-            // Undo steps that use outside tools skip the check below for changes by others.
-            // For example, a suspended GitOps tool must always resume.
+            // Run undo steps for outside tools without checking for changes by others. For example,
+            // a paused GitOps tool must always resume.
             None if step.is_outside() => {
-                self.begin_undo(because, begun).await?;
+                self.begin_undo(reason, begun).await?;
                 self.intend_outside(Phase::Undo, index).await?;
                 Box::pin(self.outside(Phase::Undo, index, step)).await?
             }
-            None => {
-                let (mut pace, give_up) = (pace(), Timestamp::now() + REPAIR_ENDS_WITHIN);
-                loop {
-                    let is_repairing = self.is_drill_under_repair().await?;
-                    let ended = match self.untouched(step).await? {
-                        // Wait until the request that repairs the drill's fault has ended.
-                        // If that request fails, its undo brings the fault back.
-                        Now::Changed(_) if is_repairing && Timestamp::now() < give_up => {
-                            self.hold.pause(pace.next()).await?;
-                            continue;
-                        }
-                        Now::Changed(_) if is_repairing => Undone::Failed(format!(
-                            "another request is still changing {}, and its undo would bring the fault back",
-                            name(step)
-                        )),
-                        Now::Unchanged(seen) => {
-                            self.begin_undo(because, begun).await?;
-                            match self.first_try(Phase::Undo, index, step, Some(&seen)).await? {
-                                // Somebody changed the object just now, so read it again.
-                                StepResult::Moved(_) => {
-                                    self.hold.pause(pace.next()).await?;
-                                    continue;
-                                }
-                                taken => break taken,
-                            }
-                        }
-                        // Somebody has already deleted the object that this run created.
-                        Now::Missing
-                            if self.plan().fault().is_none() && matches!(step, Step::Delete { .. }) =>
-                        {
-                            Undone::Done
-                        }
-                        Now::Missing => Undone::Gone,
-                        Now::Restored => Undone::Done,
-                        Now::Untouched => {
-                            Undone::Needless(format!("{} was not changed by this run", name(step)))
-                        }
-                        Now::Changed(why) => Undone::Refused(why),
-                        Now::Stuck(why) => Undone::Failed(why),
-                        Now::Unclear(why) => Undone::Unknown(why),
-                    };
-                    if self.record(Phase::Undo, index).is_some() {
-                        let why = StepOutcome::because("the object was changed by someone else");
-                        self.finish(Phase::Undo, index, StepState::Failed, &why).await?;
-                    }
-                    return Ok(ended);
-                }
-            }
+            None => return self.restore_object(index, step, reason, begun).await,
         };
-        Ok(match taken {
-            StepResult::Unknown(why) => Undone::Unknown(why),
-            StepResult::Failed(why) => Undone::Failed(why),
-            taken => taken.failure_reason().map_or(Undone::Done, Undone::Refused),
-        })
+        Ok(taken.into())
+    }
+
+    /// Executes an undo step for the first time, unless somebody else has changed its object.
+    async fn restore_object(
+        &mut self,
+        index: u32,
+        step: &Step,
+        reason: &UndoReason,
+        begun: &mut bool,
+    ) -> Result<Undone> {
+        let (mut backoff, give_up) = (backoff(), Timestamp::now() + REPAIR_ENDS_WITHIN);
+        let ended = loop {
+            let is_repairing = self.is_drill_under_repair().await?;
+            match self.untouched(step).await? {
+                // Wait until the request that repairs the drill's fault has ended.
+                // If that request fails, its undo brings the fault back.
+                Now::Changed(_) if is_repairing && Timestamp::now() < give_up => {}
+                Now::Changed(_) if is_repairing => {
+                    break Undone::Failed(format!(
+                        "another request is still changing {}, and its undo would bring the fault back",
+                        name(step)
+                    ));
+                }
+                Now::Unchanged(seen) => {
+                    self.begin_undo(reason, begun).await?;
+                    match self.first_try(Phase::Undo, index, step, Some(&seen)).await? {
+                        // Somebody changed the object just now, so read it again.
+                        StepResult::Conflict(_) => {}
+                        taken => return Ok(taken.into()),
+                    }
+                }
+                // Somebody has already deleted the object that this run created.
+                Now::Missing if self.plan().fault().is_none() && matches!(step, Step::Delete { .. }) => {
+                    break Undone::Done;
+                }
+                Now::Missing => break Undone::Gone,
+                Now::Restored => break Undone::Done,
+                Now::Untouched => {
+                    break Undone::Needless(format!("{} was not changed by this run", name(step)));
+                }
+                Now::Changed(why) => break Undone::Refused(why),
+                Now::Stuck(why) => break Undone::Failed(why),
+                Now::Unclear(why) => break Undone::Unknown(why),
+            }
+            self.lease.pause(backoff.next()).await?;
+        };
+        if self.record(Phase::Undo, index).is_some() {
+            let why = StepOutcome::because("the object was changed by someone else");
+            self.finish(Phase::Undo, index, StepState::Failed, &why).await?;
+        }
+        Ok(ended)
     }
 
     /// Returns true if each change of this run was a patch of one of these objects.
-    fn has_only_patched(&self, objects: &[&ObjectRef]) -> bool {
+    fn has_only_patched(&self, objects: &[ObjectRef]) -> bool {
         let taken =
             self.records.iter().filter(|one| matches!(one.state, StepState::Done | StepState::Unknown));
         let mut changes = taken.map(|record| self.step_of(record)).filter(|step| step.is_change());
@@ -254,14 +320,16 @@ impl Attempt<'_> {
             return Ok(false);
         }
         let (ledger, request) = (&self.runner.ledger, self.request());
-        let others = self.hold.write(|| ledger.running_beside(request.id, &request.plan.target)).await?;
+        let others = self.lease.write(|| ledger.running_beside(request.id, &request.plan.target)).await?;
         Ok(!others.is_empty())
     }
 
-    pub async fn begin_undo(&self, because: &str, begun: &mut bool) -> Result<()> {
+    pub async fn begin_undo(&self, reason: &UndoReason, begun: &mut bool) -> Result<()> {
         if !std::mem::replace(begun, true) {
-            let (ledger, fence) = (&self.runner.ledger, self.hold.fence());
-            self.hold.write(|| ledger.begin_undo(fence, because, Timestamp::now())).await?;
+            let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
+            self.lease
+                .write(|| ledger.begin_undo(fence, reason.cause, &reason.text, Timestamp::now()))
+                .await?;
         }
         Ok(())
     }
@@ -282,9 +350,11 @@ impl Attempt<'_> {
         if let Some(fault) = self.plan().fault() {
             // A drill restores only what it broke, whatever else has changed.
             return Ok(match condition::look(fault, Some(&seen), None) {
-                Holding::Holds => Now::Changed("somebody has already changed what the drill broke".into()),
-                Holding::Fails(why) => Now::Changed(why),
-                Holding::Waiting(_) | Holding::Inconclusive(_) => Now::Unchanged(seen),
+                ConditionState::Holds => {
+                    Now::Changed("somebody has already changed what the drill broke".into())
+                }
+                ConditionState::Fails(why) => Now::Changed(why),
+                ConditionState::Waiting(_) | ConditionState::Inconclusive(_) => Now::Unchanged(seen),
             });
         }
         // Somebody has uncordoned the node, which is also a way to stop a drain.
@@ -318,7 +388,9 @@ impl Attempt<'_> {
         }
         Ok(match self.is_as_left(step, object, &seen) {
             Some(true) => Now::Unchanged(seen),
-            Some(false) => Now::Changed(format!("someone or something else has changed {what} since")),
+            Some(false) => {
+                Now::Changed(format!("someone or something else has changed {what} in the meantime"))
+            }
             None => Now::Untouched,
         })
     }
@@ -332,14 +404,12 @@ impl Attempt<'_> {
                 self.touches(object).map(|record| self.step_of(record)).filter(|step| is_part(step));
             return ours.next().map(|wrote| effect::has_values(wrote, seen));
         }
-        // If the result of a change is unknown, its key on the object shows whether it happened.
+        // If the result of a step is unknown, look for the step's key on the object to see whether
+        // the change happened.
         let outcome = |record: &StepRecord| {
             let key = effect::step_key(self.request(), record.phase, record.index);
             match record.state {
-                StepState::Done => {
-                    let outcome = serde_json::from_value(record.outcome.clone()?).ok()?;
-                    Some((key, outcome))
-                }
+                StepState::Done => Some((key, StepOutcome::of(record)?)),
                 _ if effect::has_key(seen, &key) => {
                     let intent: Intent = serde_json::from_value(record.intent.clone()).ok()?;
                     Some((
@@ -351,18 +421,21 @@ impl Attempt<'_> {
             }
         };
         let mut newest: StepOutcome = self.touches(object).find_map(outcome)?.1;
-        // An autoscaler also changes the generation.
-        // If it changed only the replicas, an undo step that does not set them is still possible.
+        // Allow the undo if only the replicas have changed since, for example by an autoscaler, and
+        // the undo step does not set them.
         let is_same =
             newest.unscaled.as_deref().zip(effect::unscaled(seen)).is_some_and(|(signature, spec)| {
                 self.runner.ledger.keys().verify(UNSCALED, &spec, signature)
             });
         let keeps_replicas =
             matches!(step, Step::Patch { body, .. } if !body.to_string().contains("replicas"));
-        // A new annotation changes the generation of a Deployment too.
+        // Also accept a new generation if the spec is unchanged, because a new annotation raises
+        // the generation of a Deployment too.
         let has_same_replicas =
             newest.replicas.is_some() && newest.replicas == seen["spec"]["replicas"].as_i64();
-        if is_same && (has_same_replicas || keeps_replicas && effect::is_scaled(seen)) {
+        // A workload without replicas was stopped on purpose, so Petrel leaves it alone.
+        let is_autoscaled = effect::is_scaled(seen) && seen["spec"]["replicas"] != 0;
+        if is_same && (has_same_replicas || keeps_replicas && is_autoscaled) {
             newest.generation = effect::generation(seen);
         }
         // Changes of subresources leave no key, so take the key of the newest other change.
@@ -372,24 +445,36 @@ impl Attempt<'_> {
     }
 
     /// Returns the tool, such as Argo CD, that has overwritten this run's last change of an object.
-    /// Returns `None` for a drill, because there the overwriting is a repair.
+    /// Returns `None` for a drill, where overwriting the fault counts as a repair.
     pub fn reverted_by(&self, object: &ObjectRef, seen: &Value) -> Option<&'static str> {
         let step = self.step_of(self.touches(object).next()?);
         let is_changed = self.plan().fault().is_none() && self.is_as_left(step, object, seen) == Some(false);
         is_changed.then(|| gitops::reverted_by(step, seen)).flatten()
     }
 
-    /// Returns true if somebody else has replaced what this run's last patch wrote into a workload.
-    /// Its rollout then says nothing about this run. Ignores patches of the replicas, which
-    /// autoscalers change, and changes that Petrel takes back anyway.
+    /// Returns true if somebody else has overwritten this run's last patch of a workload, so that
+    /// its rollout cannot verify the run. Ignores temporary changes, and patches of the replicas,
+    /// which autoscalers change.
     pub fn is_overwritten(&self, object: &ObjectRef, seen: &Value) -> bool {
         let Some(step) = self.touches(object).next().map(|record| self.step_of(record)) else { return false };
-        let is_lasting = !self.is_undoing && !self.is_temporary() && self.plan().fault().is_none();
-        is_lasting
+        self.is_lasting()
             && WORKLOADS.contains(&object.kind.as_str())
             && matches!(step, Step::Patch { body, .. } if !body.to_string().contains("replicas"))
             && self.is_as_left(step, object, seen) == Some(false)
             && !effect::has_values(step, seen)
+    }
+
+    /// Returns true if somebody else has scaled a workload to 0 since this run's last change of it.
+    /// Its rollout is then complete, although no pod runs the change.
+    pub fn is_scaled_to_zero(&self, object: &ObjectRef, seen: &Value) -> bool {
+        let newest = self.touches(object).next();
+        let left = newest.and_then(|record| StepOutcome::of(record)?.replicas);
+        self.is_lasting() && left.is_some_and(|replicas| replicas > 0) && seen["spec"]["replicas"] == 0
+    }
+
+    /// Returns true if the changes of this run are meant to stay.
+    fn is_lasting(&self) -> bool {
+        !self.is_undoing && !self.is_temporary() && self.plan().fault().is_none()
     }
 
     /// Returns this run's changes of an object that happened or may have happened, newest first.
@@ -411,9 +496,9 @@ impl Attempt<'_> {
     }
 
     /// Returns the last changes of this run, to check an object's status. See [`LastWrites`].
-    pub fn written(&self, object: &ObjectRef, now: Timestamp) -> Option<LastWrites<'_>> {
+    pub fn written(&self, object: &ObjectRef, now: Timestamp) -> Option<LastWrites> {
         let newest = self.touches(object).find(|record| record.state == StepState::Done);
-        let exceeded = newest.and_then(|record| record.outcome.as_ref()?.get("exceeded")?.as_str());
+        let exceeded = newest.and_then(|record| StepOutcome::of(record)?.exceeded);
         Some(LastWrites { ago_s: now.duration_since(self.last_change()?).as_secs(), exceeded })
     }
 }
@@ -422,8 +507,8 @@ fn name(step: &Step) -> String {
     step.object().map(|object| format!("{} {}", object.kind, object.name)).unwrap_or_default()
 }
 
-/// Returns the rollouts that must complete after an undo.
-/// If the workload crashed before the change too, its rollout never completes.
+/// Returns the conditions that verify an undo: each patched workload completes its rollout and does
+/// not crash. A workload that already crashed before the change never meets them.
 fn rollouts(undone: &[Step]) -> Vec<Condition> {
     let patched = undone.iter().filter_map(|step| match step {
         Step::Patch { object, .. } if WORKLOADS.contains(&object.kind.as_str()) => Some(object.clone()),

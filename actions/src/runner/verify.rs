@@ -1,14 +1,15 @@
 //! Verifies that the change helped. Checks the conditions until they hold, fail, or time is up.
 
-use super::condition::{Holding, VerifyOutcome, object_of};
+use super::condition::{ConditionState, VerifyOutcome, object_of};
 use super::effect::generation;
+use super::messages::CLUSTER_SAYS;
 use super::pods::Sightings;
 use super::progress::RolloutProgress;
 use super::{condition, live, pods, progress};
 use crate::cluster::{Cluster, ClusterError};
-use crate::objects::{Selector, pods_of};
+use crate::objects::{Selector, in_trouble, pods_of};
 use crate::runner::attempt::{Attempt, is_transient};
-use crate::runner::hold::{Pace, Result};
+use crate::runner::lease::{Backoff, Result};
 use crate::{evidence, trace};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Condition, ObjectRef};
@@ -19,31 +20,32 @@ use tokio::time::Instant;
 
 /// Maximum number of ReplicaSets to read. A Deployment keeps ten old ones by default.
 const REPLICA_SETS: u32 = 1_000;
-/// Minimum time between two lists of the pods during a rollout. Shorter problems do not matter.
+/// Minimum time between two listings of the pods during a rollout. Pod problems that last less than
+/// this do not matter.
 const PODS_EVERY: Duration = Duration::from_secs(2);
 /// How often to read warnings about a workload that is not ready.
 const WARNINGS_EVERY: Duration = Duration::from_secs(10);
 /// Minimum time between two updates of the progress text.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
-/// Only this first part of a verification is traced, because verification can take a day.
+/// How long a verification is traced. The trace omits the rest, because verification can take a
+/// day.
 const TRACED: Duration = Duration::from_secs(60);
 
 impl Attempt<'_> {
-    /// Checks the plan's conditions within the plan's time.
-    /// Another worker continues with the same time limit.
+    /// Verifies the plan's conditions within its time limit. The deadline is stored, so it stays
+    /// the same if another worker continues.
     #[tracing::instrument(level = "debug", skip_all)]
     pub async fn verify(&self) -> Result<VerifyOutcome> {
         let now = Timestamp::now();
-        let (ledger, fence) = (&self.runner.ledger, self.hold.fence());
+        let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
         let until = now + self.verified_within();
-        let until = self.hold.write(|| ledger.begin_verify(fence, until, now)).await?;
+        let until = self.lease.write(|| ledger.begin_verify(fence, until, now)).await?;
         self.watch(&self.plan().verify.conditions, until, true).await
     }
 
-    /// Checks the conditions at least once, until they hold or fail, or `until` has passed.
-    /// Whenever a rollout makes progress, `until` is extended, so only a stuck rollout fails. If
-    /// the cluster does not answer at `until`, waits for the cluster, so that an outage does not
-    /// undo a good change. `may_cancel` allows people to cancel the run.
+    /// Checks the conditions repeatedly until they hold, fail, or time out at `until`. Progress of
+    /// a rollout extends the deadline. So does an outage of the cluster, which must not undo a good
+    /// change. If `may_cancel` is true, a cancellation ends the checks.
     pub async fn watch(
         &self,
         conditions: &[Condition],
@@ -51,7 +53,7 @@ impl Attempt<'_> {
         may_cancel: bool,
     ) -> Result<VerifyOutcome> {
         let began = Instant::now();
-        let mut pace = Pace::new(Duration::from_millis(100), Duration::from_secs(2));
+        let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
         let mut watched = VerifyState::default();
         let (mut shown, mut shown_at) = ((String::new(), until), began);
         let (mut warnings, mut ask_at) = (Vec::new(), PODS_EVERY);
@@ -59,8 +61,8 @@ impl Attempt<'_> {
         let may_wait = !self.is_undoing && !self.is_temporary() && self.plan().fault().is_none();
         let mut give_up: Option<Instant> = None;
         loop {
-            self.hold.go_on()?;
-            if may_cancel && let Some(by) = self.hold.cancelled() {
+            self.lease.ensure_active()?;
+            if may_cancel && let Some(by) = self.lease.cancelled() {
                 return Ok(VerifyOutcome::Cancelled(by));
             }
             let look = self.look(conditions, &mut watched, began.elapsed());
@@ -74,13 +76,18 @@ impl Attempt<'_> {
             let left = now.duration_until(until);
             give_up = give_up.filter(|_| !left.is_positive());
             let (line, failed) = match (found, left.is_positive()) {
-                (Holding::Holds, _) => return Ok(VerifyOutcome::Holds),
-                (Holding::Fails(why), _) if watched.has_lost_job => return Ok(VerifyOutcome::Unknown(why)),
-                (Holding::Fails(why), _) => (format!("verification failed: {why}"), true),
-                (Holding::Waiting(why), false) => (format!("verification failed, time is up: {why}"), true),
-                (Holding::Inconclusive(why), false) => {
+                (ConditionState::Holds, _) => return Ok(VerifyOutcome::Holds),
+                (ConditionState::Fails(why), _) if watched.has_lost_job => {
+                    return Ok(VerifyOutcome::Unknown(why));
+                }
+                (ConditionState::Fails(why), _) => (format!("verification failed: {why}"), true),
+                (ConditionState::Waiting(why), false) => {
+                    (format!("verification failed, time is up: {why}"), true)
+                }
+                (ConditionState::Inconclusive(why), false) => {
                     let is_outage = may_wait && watched.has_no_answer;
-                    if is_outage && Instant::now() < *give_up.get_or_insert(Instant::now() + self.patience())
+                    if is_outage
+                        && Instant::now() < *give_up.get_or_insert(Instant::now() + self.cluster_timeout())
                     {
                         (format!("Not verified yet. Trying again: {why}"), false)
                     } else {
@@ -88,7 +95,7 @@ impl Attempt<'_> {
                         (format!("verification was inconclusive, time is up: {why}"), true)
                     }
                 }
-                (Holding::Waiting(line) | Holding::Inconclusive(line), true) => (line, false),
+                (ConditionState::Waiting(line) | ConditionState::Inconclusive(line), true) => (line, false),
             };
             if failed || began.elapsed() >= ask_at {
                 warnings = self.warnings(conditions).await;
@@ -97,7 +104,7 @@ impl Attempt<'_> {
             if failed {
                 return Ok(VerifyOutcome::Fails(match warnings.join("; ").trim_end_matches('.') {
                     "" => line,
-                    warnings => format!("{line}. The cluster says: {warnings}"),
+                    warnings => format!("{line}. {CLUSTER_SAYS}: {warnings}"),
                 }));
             }
             let line = match warnings.last() {
@@ -106,22 +113,23 @@ impl Attempt<'_> {
             };
             let news = (line, until);
             if news != shown && shown_at.elapsed() >= PROGRESS_EVERY {
-                let (ledger, fence) = (&self.runner.ledger, self.hold.fence());
-                self.hold.write(|| ledger.progress(fence, &news.0, until)).await?;
+                let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
+                self.lease.write(|| ledger.progress(fence, &news.0, until)).await?;
                 (shown, shown_at) = (news, Instant::now());
             }
             let left = Duration::try_from(left).unwrap_or(Duration::MAX);
-            self.hold.pause(pace.next().min(left)).await?;
+            self.lease.pause(backoff.next().min(left)).await?;
         }
     }
 
-    /// Returns the warnings about the first workload since this run's last change.
-    /// Only warnings say why a pod was never created.
+    /// Returns the Kubernetes warning events of the first verified workload since this run's last
+    /// change. Only these events explain why a pod was never created.
     async fn warnings(&self, conditions: &[Condition]) -> Vec<String> {
         const WORKLOADS: [&str; 4] = ["Deployment", "StatefulSet", "DaemonSet", "Job"];
         let about =
             conditions.iter().filter_map(object_of).find(|object| WORKLOADS.contains(&object.kind.as_str()));
-        // Events have a resolution of one second.
+        // Round down to whole seconds, because the timestamps of Kubernetes events have no
+        // fractions.
         let since = self.last_change().and_then(|at| Timestamp::from_second(at.as_second()).ok());
         match about.zip(since) {
             Some((about, since)) => evidence::warnings(&self.cluster, about, since).await,
@@ -130,9 +138,14 @@ impl Attempt<'_> {
     }
 
     /// Checks all conditions once, and returns the worst result. Reads each object only once.
-    async fn look(&self, conditions: &[Condition], watched: &mut VerifyState, elapsed: Duration) -> Holding {
+    async fn look(
+        &self,
+        conditions: &[Condition],
+        watched: &mut VerifyState,
+        elapsed: Duration,
+    ) -> ConditionState {
         let mut read: Vec<(&ObjectRef, Result<Option<Value>, String>)> = Vec::new();
-        let mut worst = Holding::Holds;
+        let mut worst = ConditionState::Holds;
         watched.has_no_answer = false;
         // List the pods only from time to time. During a rollout, only lasting problems matter.
         let is_due = elapsed >= watched.listed + PODS_EVERY;
@@ -157,8 +170,8 @@ impl Attempt<'_> {
                     watched.has_lost_job |=
                         matches!(condition, Condition::JobComplete { .. }) && seen.is_none();
                     let written = self.written(object, Timestamp::now());
-                    match (condition, seen, condition::look(condition, seen.as_ref(), written)) {
-                        (Condition::RolloutComplete { .. }, Some(workload), Holding::Waiting(why))
+                    match (condition, seen, condition::look(condition, seen.as_ref(), written.as_ref())) {
+                        (Condition::RolloutComplete { .. }, Some(workload), ConditionState::Waiting(why))
                             if is_due =>
                         {
                             Box::pin(self.unblock(object, workload, why, elapsed)).await
@@ -166,23 +179,22 @@ impl Attempt<'_> {
                         (_, _, found) => found,
                     }
                 }
-                Some((_, Err(why))) => Holding::Inconclusive(why.clone()),
+                Some((_, Err(why))) => ConditionState::Inconclusive(why.clone()),
                 None => continue,
             };
             if matches!(condition, Condition::Changed { .. }) {
-                watched.has_fault = matches!(found, Holding::Waiting(_));
+                watched.has_fault = matches!(found, ConditionState::Waiting(_));
             }
             worst = worst.worse(found);
         }
         watched.reverted_by =
             read.iter().find_map(|(object, seen)| self.reverted_by(object, seen.as_ref().ok()?.as_ref()?));
         for (object, seen) in &read {
-            if worst == Holding::Holds
+            if worst == ConditionState::Holds
                 && let Ok(Some(seen)) = seen
-                && self.is_overwritten(object, seen)
+                && let Some(why) = self.interference(conditions, object, seen)
             {
-                let ObjectRef { kind, name, .. } = object;
-                return Holding::Fails(format!("somebody else has overwritten the change of {kind} {name}"));
+                return ConditionState::Fails(why);
             }
         }
         let rollouts = read.iter().filter_map(|(object, seen)| {
@@ -192,22 +204,35 @@ impl Attempt<'_> {
         if let Some((generation, left)) = rollouts.reduce(|a, b| (a.0 + b.0, a.1 + b.1)) {
             watched.advanced |= watched.progress.advances(generation, left);
         }
-        if worst != Holding::Holds && !is_due {
+        if worst != ConditionState::Holds && !is_due {
             return worst;
         }
         watched.listed = elapsed;
-        let is_complete = worst == Holding::Holds;
+        let is_complete = worst == ConditionState::Holds;
         let stable_for = Some(self.runner.config.stable_for).filter(|time| is_complete && !time.is_zero());
         for condition in conditions {
             let Condition::NotCrashLooping { object } = condition else { continue };
             if let Some((_, Ok(Some(workload)))) = read.iter().find(|(known, _)| *known == object)
-                && condition::look(condition, Some(workload), None) == Holding::Holds
+                && condition::look(condition, Some(workload), None) == ConditionState::Holds
             {
                 let found = crash_loops(&self.cluster, object, workload, watched, stable_for, elapsed).await;
                 worst = worst.worse(found);
             }
         }
         worst
+    }
+
+    /// Returns why conditions that hold say nothing about this run's change of an object.
+    fn interference(&self, conditions: &[Condition], object: &ObjectRef, seen: &Value) -> Option<String> {
+        let ObjectRef { kind, name, .. } = object;
+        let is_rollout = conditions.contains(&Condition::RolloutComplete { object: object.clone() });
+        if self.is_overwritten(object, seen) {
+            Some(format!("somebody else has overwritten the change of {kind} {name}"))
+        } else if is_rollout && self.is_scaled_to_zero(object, seen) {
+            Some(format!("somebody else has scaled {kind} {name} to 0 replicas, so no pod runs the change"))
+        } else {
+            None
+        }
     }
 }
 
@@ -257,16 +282,16 @@ async fn crash_loops(
     watched: &mut VerifyState,
     stable_for: Option<Duration>,
     elapsed: Duration,
-) -> Holding {
+) -> ConditionState {
     let listed = match pods_of(cluster, object, workload).await {
         Ok(listed) => listed,
         Err(error) => {
             watched.has_no_answer |= is_transient(&error);
-            return Holding::Inconclusive(format!("its pods cannot be listed: {error}"));
+            return ConditionState::Inconclusive(format!("its pods cannot be listed: {error}"));
         }
     };
-    if stable_for.is_none() && !listed.iter().any(pods::in_trouble) {
-        return Holding::Holds;
+    if stable_for.is_none() && !listed.iter().any(in_trouble) {
+        return ConditionState::Holds;
     }
     let sets = match (object.kind.as_str(), Selector::of(&workload["spec"]["selector"])) {
         ("Deployment", Some(selector)) => {
@@ -281,12 +306,13 @@ async fn crash_loops(
             let newest = pods::of_newest_revision(&object.kind, workload, &listed, &sets);
             let crashes = pods::not_crash_looping(&newest, sightings, elapsed);
             let now = (Timestamp::now(), elapsed);
-            crashes
-                .worse(stable_for.map_or(Holding::Holds, |time| pods::stable(&newest, sightings, time, now)))
+            crashes.worse(
+                stable_for.map_or(ConditionState::Holds, |time| pods::stable(&newest, sightings, time, now)),
+            )
         }
         Err(error) => {
             watched.has_no_answer |= is_transient(&error);
-            Holding::Inconclusive(format!("its replica sets cannot be listed: {error}"))
+            ConditionState::Inconclusive(format!("its replica sets cannot be listed: {error}"))
         }
     }
 }

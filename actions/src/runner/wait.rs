@@ -2,13 +2,13 @@
 //! After a crash, another worker can continue them.
 
 use super::act::is_left_out;
-use super::condition::{Holding, VerifyOutcome};
+use super::condition::{ConditionState, VerifyOutcome};
 use super::live;
 use super::question::ApprovalStep;
 use crate::objects::redact;
 use crate::runner::attempt::{Attempt, StepResult};
 use crate::runner::effect::StepOutcome;
-use crate::runner::hold::{Pace, Result};
+use crate::runner::lease::{Backoff, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Condition, ObjectRef, Phase, PolledConditions, RunWait, Step};
@@ -40,7 +40,7 @@ impl Attempt<'_> {
                     .iter()
                     .cloned()
                     .partition(|node| is_left_out(&plan.steps, &plan.flow, &self.records, index, node));
-                let taken = match self.of_requester() {
+                let taken = match self.cluster_as_requester() {
                     Ok(cluster) => self.drain(&cluster, &nodes, until).await?,
                     Err(error) => StepResult::Failed(error.to_string()),
                 };
@@ -82,28 +82,30 @@ impl Attempt<'_> {
             });
         }
         // Use the requester's permissions, so that they do not learn what only Petrel may read.
-        let cluster = &match self.of_requester() {
+        let cluster = &match self.cluster_as_requester() {
             Ok(cluster) => cluster,
             Err(error) => return Ok(StepResult::Failed(error.to_string())),
         };
         // Many waits are short, so this worker waits at first. Longer waits need no worker.
         let in_place = self.runner.config.lease / 3;
         let began = Instant::now();
-        let mut pace = Pace::new(Duration::from_millis(100), Duration::from_secs(1));
+        let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
         loop {
-            self.hold.go_on()?;
-            if let Some(by) = self.hold.cancelled() {
+            self.lease.ensure_active()?;
+            if let Some(by) = self.lease.cancelled() {
                 return Ok(StepResult::Cancelled(by));
             }
             let over = Timestamp::now() >= until;
             let line = match live::look(cluster, conditions, over).await {
-                Holding::Holds => return Ok(StepResult::Done),
-                Holding::Fails(why) => return Ok(StepResult::Failed(why)),
-                Holding::Waiting(why) if over => return Ok(StepResult::Failed(format!("time is up: {why}"))),
-                Holding::Inconclusive(why) if Timestamp::now() >= until + GRACE => {
+                ConditionState::Holds => return Ok(StepResult::Done),
+                ConditionState::Fails(why) => return Ok(StepResult::Failed(why)),
+                ConditionState::Waiting(why) if over => {
+                    return Ok(StepResult::Failed(format!("time is up: {why}")));
+                }
+                ConditionState::Inconclusive(why) if Timestamp::now() >= until + GRACE => {
                     return Ok(StepResult::Failed(format!("time is up, and the result is unclear: {why}")));
                 }
-                Holding::Waiting(line) | Holding::Inconclusive(line) => line,
+                ConditionState::Waiting(line) | ConditionState::Inconclusive(line) => line,
             };
             let now = Timestamp::now();
             if began.elapsed() >= in_place && now < until {
@@ -113,9 +115,9 @@ impl Attempt<'_> {
                 }
                 return Ok(StepResult::Cancelled(self.pause(wait).await?));
             }
-            let next = pace.next();
+            let next = backoff.next();
             let left = Duration::try_from(now.duration_until(until)).unwrap_or(next);
-            self.hold.pause(next.min(left)).await?;
+            self.lease.pause(next.min(left)).await?;
         }
     }
 
@@ -128,8 +130,8 @@ impl Attempt<'_> {
         until: Timestamp,
         now: Timestamp,
     ) -> RunWait {
-        // The poller gets the conditions only if they contain no secrets.
-        // If the conditions contain secrets, only a worker can check them.
+        // Give the poller only conditions without secrets. A worker must check any condition that
+        // contains a secret.
         let (plan, person) = (&self.request().plan, &self.request().ask.person);
         let masked = match plan.steps.get(index as usize).map(|step| step.shown()) {
             Some(Step::Wait { conditions, .. }) => conditions.as_slice(),

@@ -5,7 +5,7 @@ use super::worker::Runner;
 use crate::gate::start;
 use crate::policy::Policy;
 use crate::runner::attempt::Attempt;
-use crate::runner::hold::{Exit, Result};
+use crate::runner::lease::{Exit, Result};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Ended, LedgerError, LimitReached, Request, Run, RunWait, Start, Ticker, Wait, approval_ends};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ impl Attempt<'_> {
         let wait = match start(&runner.clusters, &policy, self.request(), now) {
             Ok(Start::After(wait)) => wait,
             Ok(Start::Below(limits)) => {
-                match self.hold.write(|| ledger.limit_reached_before(self.claim, &limits)).await? {
+                match self.lease.write(|| ledger.limit_reached_before(self.claim, &limits)).await? {
                     Some(full) => wait_for_limit(&full),
                     None => return Ok(()),
                 }
@@ -40,8 +40,8 @@ impl Attempt<'_> {
             }
         };
         let by = if self.records.is_empty() {
-            let fence = self.hold.fence();
-            match self.hold.write(|| ledger.postpone_run(fence, &wait, now)).await? {
+            let fence = self.lease.fence();
+            match self.lease.write(|| ledger.postpone_run(fence, &wait, now)).await? {
                 None => return Err(Exit::Postponed),
                 Some(by) => by,
             }
@@ -56,8 +56,8 @@ impl Attempt<'_> {
         let start_by = self.claim.start_by;
         let (until, start_by, look_after) = match wait.at {
             Some(at) if self.request().ask.not_before.is_none() => (at, approval_ends(at), ASK_AGAIN),
-            // Check again soon, and keep the deadline: a cap can have room again at any time, and
-            // the deadline of a planned start never moves.
+            // Keep the deadline, and check again soon. A concurrency cap can have room at any time,
+            // and a planned start never gets a later deadline.
             _ => (start_by, start_by, LOOK_AGAIN),
         };
         RunWait {
@@ -69,8 +69,8 @@ impl Attempt<'_> {
     }
 }
 
-/// Releases waiting runs that may start, and updates what the others wait for.
-/// A freeze that is removed from the policy file ends at once.
+/// Releases waiting runs that may start now, and updates the reason for those that must still wait.
+/// Checks all runs after a policy change, because it may have removed a freeze.
 pub(super) async fn release(runner: Arc<Runner>, stop: CancellationToken) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &stop);
     // The version of the policy, and the time when all waiting runs were last checked.

@@ -109,7 +109,7 @@ impl ManifestChecker<'_> {
             (YamlNode::Other, _) => None,
             (YamlNode::Scalar { text, at }, kind) => {
                 let is_quoted = self.file[at.clone()].starts_with(['"', '\'']);
-                misfit(kind, text, is_quoted).map(String::from).or_else(|| {
+                type_mismatch(kind, text, is_quoted).map(String::from).or_else(|| {
                     let values = schema.values();
                     let is_one = values.is_empty() || text.is_empty() || values.contains(&text.as_str());
                     (!is_one).then(|| listed(&values, " or "))
@@ -124,7 +124,7 @@ impl ManifestChecker<'_> {
 }
 
 /// Returns what a value should be instead, or `None` if it matches the type.
-fn misfit(kind: &str, text: &str, is_quoted: bool) -> Option<&'static str> {
+fn type_mismatch(kind: &str, text: &str, is_quoted: bool) -> Option<&'static str> {
     let is_missing = matches!(text, "" | "~" | "null");
     let is_boolean = matches!(text, "true" | "false");
     // The check of the last character excludes `inf`, which Rust also parses as a number.

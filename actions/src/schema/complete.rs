@@ -53,7 +53,7 @@ pub fn complete(
                     let fields = around.fields().filter(|(name, _)| !cursor.beside.contains(name));
                     let fields =
                         fields.map(|(name, field)| choice(name, cursor.begun(name, field), field.help));
-                    // A list item can also be a plain value.
+                    // Suggest plain values as well as fields, because a list item can be either.
                     fields.chain(values(around).into_iter().map(plain)).collect()
                 }
                 (None, None) if cursor.above.is_empty() => {
@@ -114,7 +114,7 @@ impl<'t> Cursor<'t> {
         let after = after.split("\n---").next().unwrap_or_default();
         let (earlier, line) = before.rsplit_once('\n').unwrap_or(("", before));
         let mut lines: Vec<ManifestLine<'_>> = Vec::new();
-        // Inside a multi-line string, the column of the field that contains it.
+        // While inside a multi-line string, `text_of` is the column of the field that contains it.
         let mut text_of = None;
         for text in earlier.lines().chain([line]) {
             let is_inside = |column: usize| text.len() - text.trim_start().len() > column || text.is_empty();
@@ -163,7 +163,7 @@ fn above<'t>(lines: &[ManifestLine<'t>], here: &ManifestLine<'t>) -> Vec<&'t str
     let mut open: Vec<(usize, Option<&str>)> = Vec::new();
     for (at, line) in lines.iter().chain([here]).enumerate() {
         for item in &line.items {
-            // Items may begin in the same column as the name of their list.
+            // In YAML, list items may begin in the same column as the name of their list.
             open.retain(|(column, name)| column < item || column == item && name.is_some());
             open.push((*item, None));
         }

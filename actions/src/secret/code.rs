@@ -38,16 +38,16 @@ pub fn commands(text: &str) -> impl Iterator<Item = usize> {
     COMMAND.captures_iter(text).filter_map(|found| Some(found.get(1).or(found.get(2))?.start()))
 }
 
-/// Returns true if a hidden word of a command can be a command itself, such as `reboot`. Passwords
-/// mostly contain digits, capital letters or other characters.
+/// Returns true if a hidden word can be the name of a program, such as `reboot`. Most passwords
+/// differ from such names by digits, capital letters or symbols.
 pub fn is_program(word: &str) -> bool {
     let is_letter = |byte: u8| byte.is_ascii_lowercase() || b"-_.".contains(&byte);
     let is_likely = word.contains(char::is_whitespace) || word.bytes().all(is_letter);
     is_likely && commands(word).next().is_none()
 }
 
-/// Returns true if a hidden value can be a command. Petrel then warns people.
-/// `secret` can be in base64, as in the data of a Secret.
+/// Returns true if a hidden value may be a command, so that Petrel can warn approvers. Also decodes
+/// base64, as in the data of a Secret.
 pub fn may_run(secret: &str) -> bool {
     let decoded = STANDARD.decode(secret).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     decoded.is_some_and(|text| COMMAND.is_match(&text))

@@ -1,5 +1,6 @@
 //! Decodes the escape sequences of URLs and JSON, which can disguise a secret and its name.
 //! Examples are `token%3Dabc`, `token\u003dabc` and `postgres:\/\/app:abc@db`.
+//! Terminal colours have the same effect: many loggers write one between a name and its value.
 
 use super::code::regex;
 use regex::Regex;
@@ -10,10 +11,29 @@ use std::sync::LazyLock;
 static ESCAPE: LazyLock<Regex> =
     LazyLock::new(|| regex(r"(?:%(?:25){0,2}|\\{1,4}u00)([2-7][0-9A-Fa-f])|\\{1,7}/"));
 
+/// Matches a terminal colour, also in a JSON string.
+static COLOUR: LazyLock<Regex> = LazyLock::new(|| regex(r"(?:\x1b|\\{1,4}u001[bB])\[[0-9;]*m"));
+
 pub struct Decoded {
     pub text: String,
-    /// The position in the original word of each byte of `text`, and of its end.
+    /// The position in the original text of each byte of `text`, and of its end.
     pub positions: Vec<usize>,
+}
+
+/// Removes terminal colours. Returns `None` if the text contains none.
+pub fn without_colours(original: &str) -> Option<Decoded> {
+    let (mut text, mut positions, mut done) = (String::new(), Vec::new(), 0);
+    for colour in COLOUR.find_iter(original) {
+        text.push_str(&original[done..colour.start()]);
+        positions.extend(done..colour.start());
+        done = colour.end();
+    }
+    if done == 0 {
+        return None;
+    }
+    text.push_str(&original[done..]);
+    positions.extend(done..=original.len());
+    Some(Decoded { text, positions })
 }
 
 /// Returns `None` if the word contains no escape sequence.

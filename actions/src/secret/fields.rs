@@ -28,7 +28,8 @@ pub struct SecretFields<'t> {
     open: Vec<(usize, &'t str)>,
     /// The column and the value of the last `name:` field, which may name an environment variable.
     variable: (usize, &'t str),
-    /// `Some("kind")` if the text contains the manifest of a Secret, otherwise `None`.
+    /// The parent name for top-level fields: `kind` if the text contains the manifest of a Secret,
+    /// otherwise `None`.
     manifest: Option<&'static str>,
 }
 
@@ -41,8 +42,8 @@ impl<'t> SecretFields<'t> {
         }
     }
 
-    /// Reads the next line. Returns the name of the field that contains the line.
-    /// If the line is a secret without a name, as in a list, also returns the secret's position.
+    /// Reads the next line, and returns the name of its parent field. If the line is a secret
+    /// without a name, such as a list item, also returns the secret's position.
     pub fn read(&mut self, line: &'t str) -> (Option<&'t str>, Option<Range<usize>>) {
         let column = column(line);
         let text = &line[column..];
@@ -85,7 +86,8 @@ fn continues(value: &str) -> bool {
         Some('[') => ']',
         Some('{') => '}',
         Some(quote @ ('"' | '\'')) => quote,
-        // Rust's `{:#?}` writes the value inside these brackets in the next line.
+        // Rust's `{:#?}` format ends a line with `Some(` or `Secret(`, and prints the value in the
+        // next line.
         Some(_) => return matches!(value, "Some(" | "Secret("),
     };
     !rest.as_str().contains(closing)

@@ -11,7 +11,7 @@ const LONGEST_USER: usize = 256;
 /// Finds the passwords in `scheme://user:password@host`, in `user:password@host:port`,
 /// and in `jdbc:oracle:thin:user/password@host`.
 pub fn passwords(line: &str, found: &mut Vec<Range<usize>>) {
-    // Returns the position after the last of these ASCII characters before the `@`.
+    // Returns the position after the last of `letters` between `from` and `at`.
     let after_last = |letters: &[u8], from: usize, at: usize| {
         let last = line.as_bytes()[from..at].iter().rposition(|byte| letters.contains(byte));
         last.map_or(from, |last| from + last + 1)
@@ -48,7 +48,8 @@ fn is_user_info(user: &str) -> bool {
     const PATH: [char; 3] = ['/', '?', '#'];
     match user.split_once(':') {
         Some((name, password)) => {
-            // A port has only digits. A password may contain an unescaped slash.
+            // Distinguish `host:port/path` from a password with a slash, as in `user:pass/word`. A
+            // port has only digits.
             let first = password.split(PATH).next().unwrap_or_default();
             let is_port = first.len() < password.len()
                 && (first.contains('@') || first.bytes().all(|byte| byte.is_ascii_digit()));
@@ -85,12 +86,14 @@ static TOKENS: LazyLock<Regex> = LazyLock::new(|| {
         // JSON in base64, as in each JSON Web Token.
         // Gzip in base64, such as an object in an annotation.
         r"eyJ[\w-]{14}|H4sI[\w+/]{40}",
+        // Private keys in base64, as in values of Helm: `-----BEGIN`, and then `PRIVATE`,
+        // `RSA PRIVATE`, `EC`, `OPENSSH` or `ENCRYPTED`.
+        r"LS0tLS1CRUdJTiB(?:QUklWQVRF|SU0EgUFJJVkFU|FQyB|PUEVOU1NI|FTkNSWVBURUQg)",
     ];
     regex(&format!(r"(?-u)\b(?:{})", forms.join("|")))
 });
 
-/// Matches the text before a credential: an authentication scheme, or the address of a webhook.
-/// The rest of a webhook's address is secret.
+/// Matches text that a credential follows, such as `Bearer ` or the start of a Slack webhook's URL.
 static LEADS: LazyLock<Regex> = LazyLock::new(|| {
     regex(
         r"(?-u)\b(?:(?i:bearer|basic)[ \t]+|hooks\.slack\.com/[a-z]{1,20}/|discord(?:app)?\.com/api/webhooks/)",
@@ -105,21 +108,23 @@ static SPACED: LazyLock<Regex> = LazyLock::new(|| {
     )
 });
 
-/// Matches names and values that are not connected by `=` or `:`.
-/// This is one pattern without Unicode classes, because log patrol agents have little memory.
+/// Matches a name and its value in forms other than `name=value` and `name: value`. A single
+/// pattern without Unicode classes saves memory in log patrol agents.
 static PAIRS: LazyLock<Regex> = LazyLock::new(|| {
     let forms = [
-        // An environment variable in YAML or JSON: `name: API_TOKEN`, and then `value: abc`.
-        // In a quoted text, backslashes precede the quotes and replace the line breaks.
-        r#"(?-u:\b)(?:name|key)\\*["']?:[ \t]*\\*["']?NAME\\*["']?(?:[ \t\r\n,]|\\+[nr])+\\*["']?value\\*["']?:[ \t]*\\*["']?([^"'}\r\n]+)"#,
+        // Matches an environment variable in YAML or JSON: `name: API_TOKEN`, and then
+        // `value: abc`. Quotes and line breaks may be escaped with backslashes.
+        // The kubelet prints `Name:API_TOKEN,Value:abc` for a container that cannot start.
+        r#"(?-u:\b)(?:[Nn]ame|[Kk]ey)\\*["']?:[ \t]*\\*["']?NAME\\*["']?(?:[ \t\r\n,]|\\+[nr])+\\*["']?[Vv]alue\\*["']?:[ \t]*(?:\\*"([^"\r\n]+)|\\*'([^'\r\n]+)|([^"'}\r\n]+))"#,
         // XML elements: `<name>db.password</name><value>abc</value>`, `<password>abc</password>`.
         // XML attributes: `<add key="ApiToken" value="abc"/>`.
         r"<name>NAME</name>[ \t\r\n]*<value>([^<]+)",
         r"<NAME>([^<]+)</",
         r#"(?-u:\b)(?:key|name)=["']NAME["'][ \t\r\n]+value=["']([^"']+)"#,
-        // `define('DB_PASSWORD', 'abc')`
+        // A function call with a name and a value, as in PHP: `define('DB_PASSWORD', 'abc')`.
         r#"\([ \t]*["']NAME["'],[ \t]*["']([^"']+)"#,
-        // `ENV API_TOKEN abc`, `proxy_set_header X-Api-Key abc;`
+        // A directive with a name and a value: `ENV API_TOKEN abc`,
+        // `proxy_set_header X-Api-Key abc;`.
         r#"(?-u:\b)(?:ENV|SetEnv|setenv|proxy_set_header)[ \t]+NAME[ \t]+["']?([^ \t\r\n"';]+)"#,
     ];
     regex(&forms.join("|").replace("NAME", r"([A-Za-z0-9_.-]+)"))
@@ -133,7 +138,9 @@ pub fn pairs(text: &str, found: &mut Vec<Range<usize>>) {
     for pair in PAIRS.captures_iter(text) {
         let mut parts = pair.iter().skip(1).flatten();
         let (Some(name), Some(value)) = (parts.next(), parts.next()) else { continue };
-        let secret = commands(value.as_str()).next().map_or(value.as_str(), |end| &value.as_str()[..end]);
+        // The kubelet prints the source of a variable directly after its value.
+        let secret = value.as_str().split(",ValueFrom:").next().unwrap_or_default();
+        let secret = commands(secret).next().map_or(secret, |end| &secret[..end]);
         if is_secret_field(name.as_str()) && !is_no_secret(secret) {
             let secret = secret.trim_end_matches(['\\', ' ', '\t']);
             found.push(value.start()..value.start() + secret.len());
@@ -186,7 +193,7 @@ pub fn private_keys(text: &str, found: &mut Vec<Range<usize>>) {
             let key = commands(key).next().map_or(key, |command| key[..command].trim_end());
             mark.end()..mark.end() + key.len()
         } else {
-            // Only the last line of a key is shorter than the others.
+            // Each line of a key is base64 of full length. Only its last line may be shorter.
             let is_key = |(above, line): &(usize, &str)| {
                 let line = line.trim();
                 let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte);

@@ -24,8 +24,8 @@ pub(crate) use text::{find, replace, secret_parts};
 /// The text that people see instead of a secret.
 pub const HIDDEN: &str = "(hidden)";
 
-/// Last words of names that describe a secret but do not contain one:
-/// `DB_PASSWORD_FILE`, `secretName`.
+/// Final words that make a name refer to a secret instead of containing one, as in
+/// `DB_PASSWORD_FILE` and `secretName`.
 const DESCRIBES: [&str; 18] = [
     "file",
     "path",
@@ -90,22 +90,34 @@ pub fn is_secret_name(name: &str) -> bool {
     let words: Vec<&str> = words.split_whitespace().collect();
     match words[..] {
         [] => false,
-        // `DB_PASS` contains a secret.
-        // `pass` alone can be a test result, and `PWD` is a shell's folder.
+        // `pass` and `pwd` mean a secret only in a longer name, such as `DB_PASS`. Alone, `pass`
+        // can be a test result, and `PWD` is a shell's folder.
         [.., _, "pass" | "pwd" | "pw" | "auth"] | ["sig" | "requirepass" | "masterauth"] => true,
+        [.., "creds" | "dbpass" | "dbpwd" | "storepass" | "keypass" | "bindpw" | "rootpw"] => true,
         [.., _, last] if DESCRIBES.contains(&last) => false,
         _ => (0..words.len()).any(|at| is_secret_word(&words, at)),
     }
 }
 
-/// Like [`is_secret_name`], but for text and for fields of objects.
-/// In text and objects, the name `key` alone means the key of a map.
+/// Returns true if a field with this name contains a secret. Unlike [`is_secret_name`], ignores the
+/// plain names `key` and `keys`, which in text and objects mean the keys of a map.
 pub(crate) fn is_secret_field(name: &str) -> bool {
     !name.eq_ignore_ascii_case("key") && !name.eq_ignore_ascii_case("keys") && is_secret_name(name)
 }
 
-/// Returns true if a field contains a secret because of the name `above` it, as in `token.value`
-/// and `passwords.ann`. Fields such as `secrets.name` only refer to one.
+/// Returns true if the word after this option is a secret, as after `--token`.
+/// Programs in Go and Java also have long options with a single dash, such as `-storepass`.
+pub(crate) fn is_secret_option(option: &str) -> bool {
+    match option.strip_prefix('-') {
+        Some(name) if name.starts_with('-') => is_secret_name(name),
+        // With capital letters, the word is more likely a short option with its value: `-pSecret`.
+        Some(name) => !name.contains(char::is_uppercase) && is_secret_field(name),
+        None => false,
+    }
+}
+
+/// Returns true if a field is secret because of its parent's name `above`, as in `token.value` and
+/// `passwords.ann`. Returns false for references to a secret, such as `secrets.name`.
 pub(crate) fn is_secret_below(above: &str, field: &str) -> bool {
     let (outer, inner) = (in_words(above), in_words(field));
     let [outer, inner] =
@@ -218,6 +230,9 @@ mod tests {
             "AWS_ACCESS_KEY_ID",
             "DB_PASS",
             "DB_PW",
+            "DBPASS",
+            "LDAP_BINDPW",
+            "DB_CREDS",
             "--requirepass",
             "REDIS_AUTH",
             "keycloakToken",

@@ -5,7 +5,7 @@ use super::code::regex;
 use super::fields::contains_secrets;
 use super::{
     ends_in_secret, in_words, is_name_character, is_no_secret, is_secret_below, is_secret_field,
-    is_secret_name, last_name,
+    is_secret_option, last_name,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use regex::Regex;
@@ -109,7 +109,7 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<u
     let before = index.filter(|_| !is_colon).unwrap_or(before);
     let unquoted = before.trim_end_matches(['"', '\'', '\\']);
     let lead = unquoted.trim_end_matches(is_name_character);
-    // In a URL, `%5B` is the opening bracket.
+    // Remove a leading `5B` from the name. It is the rest of `%5B`, an opening bracket in a URL.
     let name = unquoted[lead.len()..].trim_start_matches("5B");
     // A field below `passwords` is a password.
     let above = above.filter(|above| !is_secret_field(name) && is_secret_below(above, name));
@@ -119,7 +119,8 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<u
     // `Pwd` is a password in `Server=db;Uid=app;Pwd=abc`.
     // Elsewhere, `PWD` is the folder of a shell.
     let is_pwd = name.eq_ignore_ascii_case("pwd") && lead.ends_with(';');
-    // `pass=hunter2` is a secret, but not `pass=12` of a test, or `session=c2` of systemd.
+    // The names `pass` and `session` are ambiguous: `pass=hunter2` is a secret, but a test's
+    // `pass=12` and systemd's `session=c2` are not.
     let is_mixed = ["pass", "session"].iter().any(|short| name.eq_ignore_ascii_case(short));
     if !is_auth && !is_pwd && !is_mixed && above.is_none() && !is_secret_field(name) {
         return None;
@@ -127,7 +128,8 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<u
     let after = &line[separator + 1..];
     let after = if is_colon { after } else { after.trim_start_matches(['=', '>']) };
     if is_colon && !after.starts_with([' ', '\t', '"', '\'', '\\', '[']) {
-        // `registry/token:2` is an image, `token::Kind` a path in code, `secret://db` a URL.
+        // Ignore colons that assign no value: in an image (`registry/token:2`), a path in code
+        // (`token::Kind`), or a URL (`secret://db`).
         let is_other =
             lead.ends_with('/') || after.starts_with([':', '/']) || above.is_none() && !ends_in_secret(name);
         if is_other {
@@ -184,14 +186,15 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<u
 
 const MAX_WRAPPER_BYTES: usize = 128;
 
-/// Matches what programming languages write before a quoted text, and the quote as group 1.
-/// Examples are `b'`, `r#"`, `Some(Secret("`, `String::from("` and `Password(value='`.
+/// Matches the code that can precede a string literal, up to its opening quote (group 1). Examples
+/// are `b'`, `r#"`, `Some(Secret("`, `String::from("` and `Password(value='`.
 static WRAPPER: LazyLock<Regex> = LazyLock::new(|| {
     let name = r"(?:new )?[A-Z][A-Za-z]*(?:(?:::|\.)[a-z]+)?|\[\]byte";
     regex(&format!(r#"^(?:(?:{name})[(\[](?:value=)?)*(?:[bBfrRu]{{1,2}}#*|[@LN])?(\\*["'])"#))
 });
 
-/// Returns a value from its opening quote on, if [`WRAPPER`] matches. Otherwise returns all of it.
+/// Removes a prefix that matches [`WRAPPER`], so that the value begins with its opening quote.
+/// Returns other values unchanged.
 fn without_wrapper(value: &str) -> &str {
     // Without a limit, `token=A(value=A(value=...` could make the total time quadratic.
     let start = &value[..value.floor_char_boundary(MAX_WRAPPER_BYTES)];
@@ -270,13 +273,15 @@ pub fn after_flags(line: &str, found: &mut Vec<Range<usize>>) {
         let quote = ["\"", "'"].into_iter().find(|quote| line[..start].ends_with(quote));
         let value = quote.map_or_else(|| plain(value, ends_word), |quote| until(value, quote));
         let is_prose = quote.is_none() && is_prose(value);
+        // A single dash can also mark a line of a diff, or continue a name: `$(APP)-token`.
+        let is_option = name.starts_with("--") || line[..dash].ends_with([' ', '\t', '"', '\'']);
         if matches!(name, "-u" | "--user") {
             // In `--user 1000:1000`, the second number is a group id, not a password.
             let is_password =
                 |text: &&str| !text.bytes().all(|byte| byte.is_ascii_digit()) && !is_no_secret(text);
             let password = value.split_once(':').map(|(_, password)| password).filter(is_password);
             found.extend(password.map(|text| start + value.len() - text.len()..start + value.len()));
-        } else if name.starts_with("--") && is_secret_name(name) && !is_no_secret(value) && !is_prose {
+        } else if is_option && is_secret_option(name) && !is_no_secret(value) && !is_prose {
             found.push(start..start + value.len());
             done = start + value.len();
         }

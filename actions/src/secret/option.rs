@@ -45,14 +45,14 @@ impl CommandParser {
         self.is_next = value.is_empty() && !matches!(program, "mysql" | "mariadb");
         // curl's option contains `user:password`.
         let value = if program == "curl" { value.split_once(':')?.1 } else { value };
-        (!is_no_secret(value) && !is_variable(value)).then(|| word.len() - value.len())
+        (!is_no_secret(value) && !is_expansion(value)).then(|| word.len() - value.len())
     }
 }
 
-/// Returns true for a variable such as `$MYSQL_ROOT_PASSWORD`.
-fn is_variable(value: &str) -> bool {
+/// Returns true if the shell replaces the word, as in `$MYSQL_ROOT_PASSWORD` and `$(cat file)`.
+fn is_expansion(value: &str) -> bool {
     let is_upper = |byte: u8| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_';
-    value.strip_prefix('$').is_some_and(|name| name.bytes().all(is_upper))
+    value.strip_prefix('$').is_some_and(|name| name.starts_with('(') || name.bytes().all(is_upper))
 }
 
 /// Finds passwords in one line. Its words can be quoted, as in a list.
@@ -67,6 +67,10 @@ pub fn passwords(line: &str, found: &mut Vec<Range<usize>>) {
             found.extend(command.password_in(word).map(|at| start + at..start + word.len()));
         }
         start = end + c.len_utf8();
+        // A quote directly after the option begins the password, also for MySQL: `-p'hunter2'`.
+        let is_text = |next: char| !next.is_whitespace() && !",]}\"'".contains(next);
+        let opens_quote = !c.is_whitespace() && line[start..].starts_with(is_text);
+        command.is_next |= opens_quote && command.program.is_some_and(|(_, option)| option == word);
     }
 }
 
@@ -84,6 +88,10 @@ mod tests {
             ),
             (r#"["mongosh","-u","ann","-p","hunter2"]"#, r#"["mongosh","-u","ann","-p","(hidden)"]"#),
             ("sshpass -p hunter2 ssh db", "sshpass -p (hidden) ssh db"),
+            ("mysql -uroot -p'hunter2' shop", "mysql -uroot -p'(hidden)' shop"),
+            (r#"mysql -p"$PASSWORD" shop"#, r#"mysql -p"$PASSWORD" shop"#),
+            (r#"["mysql","-p","shop"]"#, r#"["mysql","-p","shop"]"#),
+            (r#"mysql -p"$(cat /run/db)" shop"#, r#"mysql -p"$(cat /run/db)" shop"#),
             ("mysql -p shop", "mysql -p shop"),
             ("mysqladmin ping -p$MYSQL_ROOT_PASSWORD", "mysqladmin ping -p$MYSQL_ROOT_PASSWORD"),
             ("mysql -e x | grep -private", "mysql -e x | grep -private"),

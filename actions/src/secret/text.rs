@@ -32,9 +32,29 @@ pub(crate) fn replace(
 
 /// Returns the positions of all secrets, in order and without overlaps.
 pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
+    let mut found = search(text);
+    if let Some(plain) = escaped::without_colours(text) {
+        // End each secret at its last byte, so that the colour after it stays.
+        let original =
+            |secret: Range<usize>| plain.positions[secret.start]..plain.positions[secret.end - 1] + 1;
+        found.extend(search(&plain.text).into_iter().map(original));
+    }
+    found.sort_unstable_by_key(|secret| secret.start);
+    found.dedup_by(|next, before| {
+        let overlap = next.start <= before.end;
+        if overlap {
+            before.end = before.end.max(next.end);
+        }
+        overlap
+    });
+    found
+}
+
+/// Returns the positions of secrets in any order. They can overlap, but none is empty.
+fn search(text: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     in_lines(text, "\n", 0, &mut found);
-    // In JSON, a line can contain a text with escaped line breaks.
+    // Search again with `\n` as the separator, because JSON strings contain escaped line breaks.
     let mut offset = 0;
     for line in text.split_inclusive('\n') {
         if line.contains("\\n") {
@@ -45,16 +65,13 @@ pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
     in_escaped_words(text, &mut found);
     form::pairs(text, &mut found);
     form::tokens(text, &mut found);
+    if text.contains("\\n") || text.contains("\\t") {
+        // A token must begin a word, also after an escaped line break or tab. Each replacement has
+        // the same length, so the positions stay valid.
+        form::tokens(&text.replace("\\n", " \n").replace("\\t", "  "), &mut found);
+    }
     form::private_keys(text, &mut found);
     found.retain(|secret| !secret.is_empty());
-    found.sort_unstable_by_key(|secret| secret.start);
-    found.dedup_by(|next, before| {
-        let overlap = next.start <= before.end;
-        if overlap {
-            before.end = before.end.max(next.end);
-        }
-        overlap
-    });
     found
 }
 
@@ -97,9 +114,9 @@ fn in_lines(text: &str, end: &str, mut offset: usize, found: &mut Vec<Range<usiz
     }
 }
 
-/// Returns the secret parts of a value whose name means a secret.
-/// The whole value is secret, unless it contains commands.
-/// With commands, only a single word before them and secrets recognised by [`find`] are secret.
+/// Returns the parts to hide in the value of a field with a secret name. Normally that is the whole
+/// value. Shell commands stay visible, except for a single word before them and the secrets that
+/// [`find`] recognises.
 pub fn secret_parts(value: &str) -> Vec<Range<usize>> {
     // Words without punctuation are more likely a passphrase than a command.
     let is_phrase = value.chars().all(|c| c.is_alphanumeric() || c == ' ');
@@ -167,6 +184,7 @@ mod tests {
             ("größe=1 db-password=hunter2", "größe=1 db-password=(hidden)"),
             (":password=>\"hunter2\"", ":password=>\"(hidden)\""),
             ("mysqldump --password hunter2 shop", "mysqldump --password (hidden) shop"),
+            ("keytool -storepass hunter2 -list", "keytool -storepass (hidden) -list"),
             (r#"args: ["--token", "abc"]"#, r#"args: ["--token", "(hidden)"]"#),
             ("curl -u admin:hunter2 http://x", "curl -u admin:(hidden) http://x"),
             (r#"{"auths":{"r.io":{"auth":"YTpodW50ZXIy"}}}"#, r#"{"auths":{"r.io":{"auth":"(hidden)"}}}"#),
@@ -186,6 +204,12 @@ mod tests {
                 "- name: API_TOKEN\n  value: (hidden)\n    (hidden)\n    (hidden)\n- name: b",
             ),
             ("{name: API_TOKEN, value: 'hunter2'}", "{name: API_TOKEN, value: '(hidden)'}"),
+            (r#"{"name":"API_TOKEN","value":"a}b'c"}"#, r#"{"name":"API_TOKEN","value":"(hidden)"}"#),
+            (
+                "EnvVar{Name:API_TOKEN,Value:hunter2,ValueFrom:nil,}",
+                "EnvVar{Name:API_TOKEN,Value:(hidden),ValueFrom:nil,}",
+            ),
+            (r#"{Name:"API_TOKEN", Value:"hunter2"}"#, r#"{Name:"API_TOKEN", Value:"(hidden)"}"#),
             (
                 r#"{"a":"{\"env\":[{\"name\":\"API_TOKEN\",\"value\":\"hunter2\"}]}"}"#,
                 r#"{"a":"{\"env\":[{\"name\":\"API_TOKEN\",\"value\":\"(hidden)\"}]}"}"#,
@@ -240,6 +264,8 @@ mod tests {
             ("key AKIAIOSFODNN7EXAMPLE is old", "key (hidden) is old"),
             ("ghp_0123456789abcdefABCDEF0123456789abcd", "(hidden)"),
             ("xoxb-1234567890-abcdefghij,", "(hidden),"),
+            (r#"{"msg":"got\nxoxb-1234567890-abcdefghij"}"#, r#"{"msg":"got\n(hidden)"}"#),
+            ("key: LS0tLS1CRUdJTiBSU0EgUFJJVkFURSBLRVktLS0tLQpNSUlF", "key: (hidden)"),
             (
                 "https://hooks.slack.com/services/T0AAAAAA1/B0BBBBBB2/cccccccccc",
                 "https://hooks.slack.com/services/(hidden)",
@@ -287,6 +313,18 @@ mod tests {
     }
 
     #[test]
+    fn terminal_colours_do_not_disguise_a_secret() {
+        for (place, secret) in [
+            ("ERR \x1b[36mpassword\x1b[0m={} user=ann", "hunter2"),
+            ("\x1b[1;36mtoken\x1b[m: {}\x1b[0m", "größe"),
+            ("got \x1b[32m{}\x1b[0m", "ghp_0123456789abcdef0123"),
+            (r#"{"msg":"login \u001b[36mpassword\u001b[0m={}"}"#, "hunter2"),
+        ] {
+            assert_eq!(hide(&place.replace("{}", secret)), place.replace("{}", HIDDEN));
+        }
+    }
+
+    #[test]
     fn the_name_of_a_secret_hides_no_command() {
         for (value, shown) in [
             ("hunter2", "*"),
@@ -324,6 +362,9 @@ mod tests {
             "GOOGLE_APPLICATION_CREDENTIALS=/var/run/key.json",
             "HOME=/root; PWD=/root",
             "use --token to sign in",
+            "EnvVar{Name:API_TOKEN,Value:,ValueFrom:&EnvVarSource{FieldRef:nil,},}",
+            "openssl req -key tls.pem, mount $(APP)-token first",
+            "crt: LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0tCk1JSUU=",
             "pod global-traffic-manager-7f9c8d6b5-x2x4q is ready",
             "std::token::Kind, 12:30:45.123",
             "password: (hidden), as before",
@@ -419,7 +460,7 @@ mod tests {
         ] {
             hide(&part.repeat((1 << 18) / part.len()));
         }
-        // In quadratic time, each of these would take minutes.
+        // If the search needed quadratic time, each of these inputs would take minutes.
         assert!(began.elapsed().as_secs() < 60);
     }
 }

@@ -5,9 +5,8 @@ use super::{HIDDEN, hide, is_secret_name, last_name};
 /// Commands whose `--key` is the name of a label or taint, not a secret.
 const WITH_PUBLIC_KEY: [&str; 3] = ["label", "taint", "switch-services"];
 
-/// Hides the secrets in a typed line, so that Petrel can record and show it.
-/// In addition to [`hide`], hides the rest of a quoted word after the name of a secret.
-/// The end of such a secret is unknown.
+/// Hides the secrets in a typed line, so that Petrel can record and show it. Unlike [`hide`], hides
+/// everything from a secret's name to the closing quote, because the end of the secret is unknown.
 pub fn hide_typed(text: &str) -> String {
     match around_public_key(text) {
         Some((before, after)) => format!("{}--key{}", hide_words(before), hide_words(after)),

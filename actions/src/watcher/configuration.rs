@@ -45,10 +45,9 @@ const AUTOSCALER: &str = "kube-controller-manager";
 const HASH: usize = 8;
 const KEY: usize = 2;
 
-/// Returns the configuration of an object, without its status and what the API server adds.
-/// A keyed hash replaces each secret, so a changed secret is visible.
-/// The hash also depends on the object.
-/// Therefore, nobody can find out a secret by writing guesses into an object of their own.
+/// Returns the configuration of an object, without its status and the fields that the API server
+/// adds. Replaces each secret by a keyed hash, so that changes remain visible. The hash differs per
+/// object, so nobody can test guesses in an object of their own.
 pub fn configuration(cluster: &str, object: &Value, keys: &Keys) -> Value {
     let plain = plain(object);
     let mut hashed = masked(&plain);
@@ -63,9 +62,9 @@ pub(super) fn versioned(kind: &str, object: &Value) -> Option<Value> {
     (VERSIONED.contains(&kind) && !is_made_by_cron_job).then(|| plain(object))
 }
 
-/// Returns the configuration with its author.
-/// `is_new_step` is true if no earlier configuration had the same [`STEP_ANNOTATION`].
-/// Each step changes an object once, so later changes with the same annotation are by others.
+/// Returns an object's configuration and who changed it. Set `is_new_step` if the object's
+/// [`STEP_ANNOTATION`] is new. A step changes an object only once, so later changes with the same
+/// annotation are not Petrel's.
 pub(super) fn seen(
     cluster: &str,
     object: &Value,

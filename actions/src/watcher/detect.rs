@@ -46,7 +46,8 @@ pub(super) fn in_pod(pod: &Value, now: Timestamp) -> Vec<Sighting> {
         } else if IMAGE.contains(&reason) {
             found.push(sighting(ProblemKind::ImagePullBackOff, name, message, scheduled));
         } else if matches!(reason, "CreateContainerConfigError" | "CreateContainerError") {
-            // Tools often create a Secret shortly after the pods that need it.
+            // Delay the report, because tools often create a Secret shortly after the pods that
+            // need it.
             let report_at = scheduled.saturating_add(RETRIES).unwrap_or(Timestamp::MAX);
             let sighting = sighting(ProblemKind::CreateContainerConfigError, name, message, scheduled);
             found.push(Sighting { report_at, ..sighting });
@@ -99,8 +100,8 @@ pub(super) fn in_node(node: &Value, now: Timestamp) -> Vec<Sighting> {
         .collect()
 }
 
-/// Returns true if an event is about an object of another namespace. Kubernetes accepts such
-/// events, so everybody who may create events somewhere could report problems everywhere.
+/// Returns true if an event is about an object in another namespace. Such events cannot be trusted,
+/// because anybody who may create events in one namespace can forge them.
 pub(super) fn is_from_elsewhere(event: &kube::api::DynamicObject) -> bool {
     let about = text(&event.data, "/involvedObject/namespace");
     !about.is_empty() && Some(about) != event.metadata.namespace.as_deref()
@@ -127,7 +128,8 @@ pub(super) fn in_warning(warning: &Value, now: Timestamp) -> Option<Sighting> {
         object: text(object, "/name").to_string(),
         part: if is_of_controller { object_kind.to_string() } else { String::new() },
     };
-    // The name of a ReplicaSet or a pod does not reliably show its workload.
+    // Leave the workload unknown for ReplicaSets and pods, because their names do not reliably show
+    // it.
     let workload = (is_of_controller && object_kind != "ReplicaSet")
         .then(|| (object_kind.to_string(), key.object.clone()));
     let node = Some(text(warning, "/source/host")).filter(|host| !host.is_empty()).map(String::from);
@@ -143,8 +145,8 @@ pub(super) fn in_warning(warning: &Value, now: Timestamp) -> Option<Sighting> {
 /// An object, the kinds of its problems that have ended, and the time when they ended.
 pub(super) type Recovery = (ObjectKey, &'static [ProblemKind], Timestamp);
 
-/// Returns the problems that must have ended because this pod exists or runs.
-/// A running pod has its volumes and its network. If a pod exists, its controller can create pods.
+/// Returns the problems that this pod proves to be over. For example, a running pod has its volumes
+/// and its network, and any pod shows that its controller can create pods.
 pub(super) fn recoveries(pod: &Value, now: Timestamp) -> Vec<Recovery> {
     let object = |kind, name: &str| ObjectKey {
         kind,

@@ -8,8 +8,9 @@ use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
 use uuid::Uuid;
 
-/// Maximum number of objects in a batch, and the approximate size of their configurations in bytes.
+/// Maximum number of objects in one batch of inventory updates.
 const MAX_BATCH_OBJECTS: usize = 500;
+/// Approximate maximum size of the configurations in one batch, in bytes.
 const MAX_BYTES: usize = 4 << 20;
 
 type Digests = HashMap<Uuid, i64>;

@@ -119,9 +119,8 @@ impl Failure {
     /// A watch retries after a minute at the latest, so a longer pause ends the series.
     const MAX_PAUSE: Duration = Duration::from_secs(90);
 
-    /// Returns true if the watch may still be failing. A watch that works again sends nothing until
-    /// an object changes. So the watch counts as recovered when its next attempt, after a doubling
-    /// backoff, has brought no error.
+    /// Returns true if the watch may still be failing. A recovered watch stays silent until an
+    /// object changes, so Petrel assumes recovery once the backoff has passed without a new error.
     fn lasts(self, now: Instant) -> bool {
         let backoff = self.last.duration_since(self.first) * 2 + Duration::from_secs(5);
         now.duration_since(self.last) < backoff.min(Failure::MAX_PAUSE)
@@ -148,10 +147,8 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    /// Starts a watcher.
-    /// `reported` contains the open problems that an earlier watcher has reported.
-    /// The new watcher reports the end of those that no longer exist.
-    /// `digests` comes from [`ledger::Ledger::known_digests`].
+    /// Starts a watcher. `reported` contains the open problems of an earlier watcher, so that the
+    /// new watcher can report their end. `digests` comes from [`ledger::Ledger::known_digests`].
     pub async fn start(
         cluster: &Cluster,
         reported: Vec<ObjectProblem>,
@@ -195,7 +192,7 @@ impl Watcher {
         loop {
             let mut is_due = false;
             let problems = tokio::select! {
-                // These streams never end.
+                // The patterns `Some(..)` always match, because the watch streams never end.
                 Some(message) = self.messages.next() => self.handle(message, Timestamp::now()),
                 Some(message) = self.pods.next(), if self.has_events => self.handle(message, Timestamp::now()),
                 _ = self.tick.tick() => {
@@ -204,7 +201,10 @@ impl Watcher {
                 }
             };
             if std::mem::take(&mut self.tracker.full) {
-                tracing::warn!(cluster = self.cluster, "too many problems at once; some are ignored for now");
+                tracing::warn!(
+                    cluster = self.cluster,
+                    "the cluster has too many problems to track; Petrel ignores some of them for now"
+                );
             }
             if is_due || !problems.is_empty() || self.inventory.is_full() {
                 let events = if is_due { self.feed.take(Timestamp::now()) } else { Vec::new() };
@@ -213,9 +213,9 @@ impl Watcher {
         }
     }
 
-    /// Returns the kinds that the inventory lacks.
-    /// The cluster does not serve them, or Petrel may not watch them.
-    /// Returns `None` until all other kinds have been listed, and while one of their watches fails.
+    /// Returns the kinds that the inventory lacks, because the cluster does not serve them or
+    /// Petrel may not watch them. Returns `None` while any other kind is still loading or its watch
+    /// fails.
     pub fn missing(&self) -> Option<Vec<String>> {
         let is_known = |kind: &BuiltInKind| {
             let fails = self.failing.get(kind.plural).is_some_and(|failure| failure.lasts(Instant::now()));
@@ -256,17 +256,18 @@ impl Watcher {
                         cluster = self.cluster,
                         what,
                         error,
-                        "cannot watch these objects; retrying"
+                        "cannot watch a kind of object in the cluster; retrying"
                     );
                 }
                 return Vec::new();
             }
         };
-        // `Init` comes before each attempt to list, so it does not show that the cluster answers.
+        // The watcher sends `Init` before each attempt to list objects, so this event does not
+        // prove that the cluster answers.
         if !matches!(event, watcher::Event::Init) {
             self.refused.remove(what);
             if self.failing.remove(what).is_some() {
-                tracing::info!(cluster = self.cluster, what, "watching these objects works again");
+                tracing::info!(cluster = self.cluster, what, "a watch that had failed works again");
             }
         }
         match watched {
@@ -344,9 +345,9 @@ impl Watcher {
     }
 }
 
-/// Adds the Deployment to a problem of a ReplicaSet that cannot create its pods.
-/// A problem is reported only once. So this retries transient errors until `give_up`, and for as
-/// long as the whole cluster does not answer.
+/// Finds the Deployment of a ReplicaSet that cannot create pods, and adds it to the problem.
+/// Retries until `give_up`, and throughout an outage of the cluster, because a problem is reported
+/// only once.
 pub async fn find_workload(cluster: &Cluster, problem: &mut ObjectProblem, give_up: Instant) {
     use ClusterError::{Open, Other, Unreachable};
     let key = &problem.key;

@@ -79,10 +79,9 @@ impl ProblemKind {
         matches!(self, FailedCreate | FailedMount | FailedCreatePodSandBox | Evicted)
     }
 
-    /// Returns how long after its last report a problem counts as ended.
-    /// A crashing container runs for a moment between two crashes.
-    /// The kubelet repeats a warning every five minutes.
-    /// A controller retries after 17 minutes at the latest.
+    /// Returns how long after its last report a problem counts as ended. The delay is longer than
+    /// the usual gap between reports. For example, the kubelet repeats warnings every five minutes,
+    /// and controllers retry within 17 minutes.
     pub(super) fn expiry(self) -> SignedDuration {
         match self {
             ProblemKind::CrashLoopBackOff => SignedDuration::from_secs(60),
@@ -131,8 +130,7 @@ pub struct ObjectProblem {
 pub(super) enum ObjectKind {
     Pod,
     Node,
-    /// A controller that creates pods.
-    /// Petrel does not watch controllers, so warnings show their problems.
+    /// A controller that creates pods. Petrel learns about its problems only from warning events.
     Controller,
 }
 

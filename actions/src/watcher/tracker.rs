@@ -108,8 +108,8 @@ impl Tracker {
         began
     }
 
-    /// Ends problems of an object that works again.
-    /// Only problems of the given kinds end, and only if their last warning is older than `at`.
+    /// Ends an object's problems of the given kinds, because the object worked at the time `at`.
+    /// Keeps problems with a newer warning.
     pub fn recover(
         &mut self,
         object: &ObjectKey,

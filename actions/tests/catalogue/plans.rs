@@ -63,7 +63,7 @@ async fn config_set_and_resume_warn_of_an_outage() {
     set("/spec/paused", json!(true));
     environment.release("Deployment", "web", "registry.example/web:6").await;
     let found = notes("config-set cm/web A=2").await;
-    assert_eq!(found, "Deployment web does not roll out, so its pods keep the old values");
+    assert_eq!(found, "Deployment web is paused or uses OnDelete updates, so its pods keep the old values");
     assert!(notes("resume deploy/web").await.contains("Recreate"));
 }
 
@@ -113,7 +113,7 @@ async fn a_rollback_to_a_revision_that_was_rolled_back_needs_a_person_or_its_num
     let plan = environment.plan("rollback deploy/checkout --to 2").await.unwrap();
     assert_eq!(plan.blast.with_person, None);
     let notes = plan.blast.notes;
-    assert!(notes.iter().any(|note| note.contains("itself rolled back")), "{notes:?}");
+    assert!(notes[0].starts_with("this brings back a release that was rolled back; "), "{notes:?}");
 
     // The fault returns, as in a second drill. Healing may roll back to the good revision again.
     release("1.42").await;

@@ -22,7 +22,7 @@ async fn an_impossible_plan_is_refused_with_the_reason_and_an_alternative() {
         ("scale deploy/checkout 3", "nothing to do: Deployment checkout has 3 replicas"),
         (
             "scale deploy/checkout -4",
-            "Deployment checkout: it has only 3 replicas, so it cannot change by -4",
+            "Deployment checkout: the workload has only 3 replicas, so it cannot change by -4",
         ),
         ("scale deploy/checkout six", "replicas: 'six' is not a number; write 6, +2 or -1"),
         ("resume deploy/checkout", "nothing to do: Deployment checkout is not paused"),
@@ -69,6 +69,17 @@ async fn a_paused_deployment_is_neither_restarted_nor_rolled_back() {
     assert_eq!(
         refusal(&environment, "pause deploy/checkout").await,
         "nothing to do: Deployment checkout is already paused"
+    );
+}
+
+#[tokio::test]
+async fn a_workload_that_is_being_deleted_is_not_changed() {
+    let environment = Environment::shop().await;
+    environment.set("Deployment", "checkout", "/metadata/finalizers", json!(["example.com/hold"]));
+    assert!(environment.practice.delete("apps/v1", "Deployment", Some("shop"), "checkout"));
+    assert_eq!(
+        refusal(&environment, "scale deploy/checkout 5").await,
+        "Deployment checkout is being deleted, so a change would have no effect"
     );
 }
 

@@ -305,8 +305,8 @@ async fn rotated_credentials_are_reloaded_and_no_write_happens_twice() {
     assert!(error.to_string().contains("wrong or have expired"), "{error}");
 }
 
-/// Returns a kubeconfig with a credentials plugin.
-/// In its script, `VALID` and `EXPIRED` print credentials.
+/// Returns a kubeconfig whose credentials plugin runs `script`. In the script, the words `VALID`
+/// and `EXPIRED` stand for commands that print such credentials.
 fn with_plugin(kubeconfig: &str, script: &str) -> String {
     let token = kubeconfig.lines().find_map(|line| line.trim().strip_prefix("token: ")).unwrap();
     let version = "client.authentication.k8s.io/v1";

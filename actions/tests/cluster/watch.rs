@@ -88,7 +88,7 @@ async fn the_workload_of_a_replica_set_is_found_after_a_transient_error() {
     };
     let home = PodPlacement { workload: None, node: None };
     let mut problem = ObjectProblem { key, since: testing::NOW, message: String::new(), home };
-    // After `give_up`, only an outage of the whole cluster is worth another attempt.
+    // After the deadline `give_up`, `find_workload` retries only if the whole cluster is down.
     for (errors, patience) in [(1, testing::PATIENCE), (2, std::time::Duration::ZERO)] {
         environment.practice.faults().fail_next(errors, 500);
         find_workload(cluster, &mut problem, Instant::now() + patience).await;

@@ -22,8 +22,8 @@ async fn only_the_requester_and_possible_approvers_can_cancel() {
     }
     let entries = env.entries().await;
     let refused: Vec<_> = entries.iter().filter(|(kind, _)| kind == "cancel.refused").collect();
-    // Each of the two requests has three log entries, for the attempts of eve and ci and for the
-    // late attempt. Attempts of unknown identities are only counted.
+    // Each of the two requests has three refused cancellations: by eve, by ci, and one that came
+    // too late. Attempts by unknown identities get no entry of this kind.
     assert_eq!(refused.len(), 6, "each refused attempt has a log entry: {entries:?}");
 }
 

@@ -6,8 +6,8 @@ use actions::gate::{Ballot, Gate, Submitted};
 use actions::policy::{Policy, PolicyHandle};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Ask, Decided, EntryFilter, Ledger, Person, Refusal, Related, Request, RequestId, Target, Verdict,
-    testing,
+    Actor, Ask, Decided, EntryFilter, Ledger, Person, Refusal, Request, RequestId, RequestOrigin, Target,
+    Verdict, testing,
 };
 use practice::{Practice, PracticeConfig};
 use serde_json::{Value, json};
@@ -90,7 +90,7 @@ impl Environment {
 
     /// Submits a request. Panics if the gate stores no request.
     pub async fn request(&self, ask: Ask) -> Request {
-        match self.gate.submit(ask, &Related::Nothing, self.now).await.unwrap() {
+        match self.gate.submit(ask, &RequestOrigin::Other, self.now).await.unwrap() {
             Submitted::Request { request, .. } => *request,
             other => panic!("no request: {other:?}"),
         }

@@ -5,7 +5,7 @@ use crate::runbook::write::{at, call, define, runbook, set, text, value};
 use actions::catalogue::load_runbooks;
 use actions::gate::{Explanation, Submitted};
 use actions::runbook::{Runbook, Statement};
-use ledger::{Ask, Decision, Refusal, Related, RequestId, RequestState, Target, Verdict};
+use ledger::{Ask, Decision, Refusal, RequestId, RequestOrigin, RequestState, Target, Verdict};
 use serde_json::json;
 use std::sync::{
     Arc,
@@ -51,7 +51,8 @@ from = ["sre"]
     for (actor, can_approve) in [("console:ann", true), ("console:eve", false)] {
         let place = Some(ledger::Place("console:ops".into()));
         let typed = Ask { place, ..ask(actor, "scale", "checkout", json!({ "replicas": 5 })) };
-        let submitted = env.gate.submit(typed, &Related::Line(RequestId::new()), env.now).await.unwrap();
+        let submitted =
+            env.gate.submit(typed, &RequestOrigin::Command(RequestId::new()), env.now).await.unwrap();
         let Submitted::Request { request, .. } = submitted else { panic!("{submitted:?}") };
         assert_eq!((request.id == first.id, request.state), (can_approve, RequestState::Awaiting), "{actor}");
     }
@@ -82,15 +83,17 @@ async fn a_request_that_policy_refuses_with_any_plan_is_not_planned_and_runs_no_
     let mut the_ask =
         ask("console:joe", "rotate-logs", "checkout", json!({ "files": "/var/log/*.log", "keep": 1 }));
     let refused = Submitted::Refused(Refusal::Policy { reason: "Ask ann.".to_string() });
-    assert_eq!(env.gate.submit(the_ask.clone(), &Related::Nothing, env.now).await.unwrap(), refused);
+    assert_eq!(env.gate.submit(the_ask.clone(), &RequestOrigin::Other, env.now).await.unwrap(), refused);
     assert_eq!(commands.load(Ordering::Relaxed), 0);
-    // For a target on a node, planning could have to create a pod.
+    // The gate also refuses a request for a node before planning, because planning could create a
+    // pod on the node.
     let mut on_node = the_ask.clone();
     (on_node.target.kind, on_node.target.name) = ("Node".to_string(), "lab-node-1".to_string());
-    assert_eq!(env.gate.submit(on_node, &Related::Nothing, env.now).await.unwrap(), refused);
-    // Petrel reads nothing from the cluster, so this also works if the cluster does not respond.
+    assert_eq!(env.gate.submit(on_node, &RequestOrigin::Other, env.now).await.unwrap(), refused);
+    // The refusal needs no call to the cluster, so it also works for a cluster that does not
+    // respond.
     the_ask.target.cluster = "dead".to_string();
-    assert_eq!(env.gate.submit(the_ask.clone(), &Related::Nothing, env.now).await.unwrap(), refused);
+    assert_eq!(env.gate.submit(the_ask.clone(), &RequestOrigin::Other, env.now).await.unwrap(), refused);
 
     let entries = env.entries().await;
     let [(kind, body), _, _] = &entries[..] else { panic!("{entries:?}") };
@@ -130,7 +133,7 @@ decide = "allow"
     let env = Environment::new("runbook", rules).await;
     let submit = |actor, runbook, place| {
         let ask = ask(actor, runbook, "checkout", json!({ "place": place }));
-        async { env.gate.submit(ask, &Related::Nothing, env.now).await.unwrap() }
+        async { env.gate.submit(ask, &RequestOrigin::Other, env.now).await.unwrap() }
     };
     for runbook in ["copy-prices", "test-payroll"] {
         let refused = submit("console:joe", runbook, "payroll").await;
@@ -149,7 +152,7 @@ async fn the_namespace_of_a_node_is_ignored() {
     let env = Environment::new("nonamespace", &format!("{RULES}{rule}")).await;
     let mut the_ask = ask("console:joe", "drill", "lab-node-1", json!({ "fault": "node-pressure" }));
     the_ask.target.kind = "Node".to_string();
-    let answer = env.gate.submit(the_ask, &Related::Nothing, env.now).await.unwrap();
+    let answer = env.gate.submit(the_ask, &RequestOrigin::Other, env.now).await.unwrap();
     assert!(matches!(answer, Submitted::Refused(_)), "{answer:?}");
 }
 
@@ -187,7 +190,7 @@ decide = "allow"
     for actor in ["console:joe", "console:ann"] {
         let mut queues = ask(actor, "close-queues", "all", json!({}));
         queues.target = Target::new("lab", None, "Queue", "team=data");
-        let answer = env.gate.submit(queues, &Related::Nothing, env.now).await.unwrap();
+        let answer = env.gate.submit(queues, &RequestOrigin::Other, env.now).await.unwrap();
         assert_eq!(answer, Submitted::NoPlan("add the namespace of Queue team=data with -n".into()));
     }
 }
@@ -196,7 +199,7 @@ decide = "allow"
 async fn twenty_simultaneous_submits_with_one_key_create_one_request() {
     let env = Environment::new("idempotent", RULES).await;
     let the_ask = ask("console:joe", "restart", "checkout", json!({}));
-    let submits = (0..20).map(|_| env.gate.submit(the_ask.clone(), &Related::Nothing, env.now));
+    let submits = (0..20).map(|_| env.gate.submit(the_ask.clone(), &RequestOrigin::Other, env.now));
     let all: Vec<(ledger::RequestId, bool)> = futures::future::join_all(submits)
         .await
         .into_iter()
@@ -217,7 +220,7 @@ async fn a_repeated_key_returns_the_request_without_a_new_plan() {
     let the_ask = ask("console:joe", "restart", "checkout", json!({}));
     let first = env.request(the_ask.clone()).await;
     env.practice.clone().stop().await;
-    let typed = Related::Line(RequestId::new());
+    let typed = RequestOrigin::Command(RequestId::new());
     let again = env.gate.submit(the_ask.clone(), &typed, env.now).await.unwrap();
     assert_eq!(again, Submitted::Request { request: Box::new(env.stored(first.id).await), fresh: false });
     let other = Ask { key: the_ask.key, ..ask("console:joe", "restart", "cart", json!({})) };
@@ -230,7 +233,7 @@ async fn an_unknown_person_is_refused_with_a_hint_and_recorded_without_secrets()
     let env = Environment::new("stranger", RULES).await;
     let mut the_ask = ask("slack:T1:U9", "restart", "checkout", json!({}));
     the_ask.line = "restart deploy/checkout --token hunter2".to_string();
-    let Submitted::Refused(refusal) = env.gate.submit(the_ask, &Related::Nothing, env.now).await.unwrap()
+    let Submitted::Refused(refusal) = env.gate.submit(the_ask, &RequestOrigin::Other, env.now).await.unwrap()
     else {
         panic!()
     };
@@ -247,9 +250,9 @@ async fn an_unknown_person_is_refused_with_a_hint_and_recorded_without_secrets()
 #[tokio::test]
 async fn a_request_without_a_plan_returns_the_reason_and_is_logged() {
     let env = Environment::new("noplan", RULES).await;
-    let nothing = |ask| async { env.gate.submit(ask, &Related::Nothing, env.now).await.unwrap() };
+    let nothing = |ask| async { env.gate.submit(ask, &RequestOrigin::Other, env.now).await.unwrap() };
     let no_such = nothing(ask("console:joe", "restart", "chekout", json!({}))).await;
-    assert!(matches!(&no_such, Submitted::NoPlan(why) if why.contains("chekout")), "{no_such:?}");
+    assert!(matches!(&no_such, Submitted::NotFound(why) if why.contains("chekout")), "{no_such:?}");
     let mut elsewhere = ask("console:joe", "restart", "checkout", json!({}));
     elsewhere.target.cluster = "labb".to_string();
     let no_cluster = nothing(elsewhere).await;
@@ -263,7 +266,7 @@ async fn a_request_without_a_plan_returns_the_reason_and_is_logged() {
         "{no_action:?}"
     );
     let same = nothing(ask("console:joe", "scale", "checkout", json!({ "replicas": 3 }))).await;
-    assert!(matches!(&same, Submitted::Nothing(why) if why.contains("nothing to do")), "{same:?}");
+    assert!(matches!(&same, Submitted::NoChange(why) if why.contains("nothing to do")), "{same:?}");
     let kinds: Vec<String> = env.entries().await.into_iter().map(|(kind, _)| kind).collect();
     assert_eq!(kinds, ["ask.rejected"; 4]);
 
@@ -279,7 +282,7 @@ async fn a_request_for_a_dead_cluster_is_answered_in_time() {
     let mut the_ask = ask("console:joe", "restart", "checkout", json!({}));
     the_ask.target.cluster = "dead".to_string();
     let start = Instant::now();
-    let answer = env.gate.submit(the_ask, &Related::Nothing, env.now).await.unwrap();
+    let answer = env.gate.submit(the_ask, &RequestOrigin::Other, env.now).await.unwrap();
     assert!(matches!(&answer, Submitted::NoPlan(why) if why.contains("dead")), "{answer:?}");
     assert!(start.elapsed() < Duration::from_secs(12), "{:?}", start.elapsed());
 }

@@ -2,7 +2,7 @@
 
 use super::environment::{Environment, RULES, ask, ballot};
 use actions::gate::{Ballot, Submitted};
-use ledger::{Ask, Decided, Refusal, Related, RequestId, RequestState, RunChoice, Session, Verdict};
+use ledger::{Ask, Decided, Refusal, RequestId, RequestOrigin, RequestState, RunChoice, Session, Verdict};
 use serde_json::json;
 
 #[tokio::test]
@@ -71,7 +71,7 @@ async fn a_vote_on_an_old_plan_is_refused() {
         let ballot = Ballot { digest: Some(digest), ..ballot(&request, "console:ann", Verdict::Approve) };
         assert_eq!(env.vote(&ballot).await, Err(Refusal::PlanChanged));
     }
-    // A typed vote without a card is for the current plan.
+    // A typed vote has no digest, so it applies to the current plan.
     let typed = Ballot { digest: None, ..ballot(&request, "console:ann", Verdict::Approve) };
     assert!(env.vote(&typed).await.is_ok());
 }
@@ -99,9 +99,9 @@ async fn a_freeze_for_a_group_of_the_identity_provider_holds_after_the_session_h
     assert_eq!(view.request.ask.oidc_groups, ["contractors"]);
     assert!(!format!("{:?}", env.entries().await).contains("contractors"));
 
-    // `--then` submits such a copy.
+    // Submit a copy of the request with a new key, as the option `--then` does.
     let copy = Ask { key: "next".into(), ..view.request.ask };
-    let submitted = env.gate.submit(copy, &Related::Nothing, env.now).await.unwrap();
+    let submitted = env.gate.submit(copy, &RequestOrigin::Other, env.now).await.unwrap();
     assert!(
         matches!(&submitted, Submitted::Refused(refusal) if refusal.to_string().contains("signed out")),
         "{submitted:?}"

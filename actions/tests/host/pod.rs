@@ -14,7 +14,7 @@ use std::{process::Command, task::Poll, time::Duration};
 
 const NAMESPACE: &str = "kube-system";
 
-/// Starts a cluster. Petrel's account has only the permissions for these pods.
+/// Starts a cluster in which Petrel has only the permissions to run commands on nodes through pods.
 async fn start(image: &str) -> (Practice, Cluster) {
     let practice = Practice::start(PracticeConfig::default()).await.unwrap();
     practice.on_exec(|exec| {
@@ -147,8 +147,8 @@ async fn the_program_of_a_dead_worker_is_unknown_and_its_pod_is_deleted() {
     eventually("the pod", async || jobs("create").len() == 1).await;
     assert_eq!(env.view(id).await.steps[0].state, StepState::Intended);
     drop(first);
-    // A runner that is dropped still deletes its Job. Create the Job again, because a process that
-    // is killed leaves it.
+    // Dropping a runner deletes its Job, but a real crash would not. Create the Job again to
+    // simulate the crash.
     eventually("the Job to be deleted", async || jobs("delete").len() == 1).await;
     env.practice.apply(jobs("create").remove(0).body);
     eventually("the pod", async || has_pod(&env.cluster()).await).await;

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde_json::json;
 use std::time::{Duration, Instant};
 
-/// Returns the problems that a check found, as names of the finding and the object.
+/// Returns the problems that a check found, each as `<finding> <object>`.
 fn problems(outcomes: &[CheckOutcome], check: &str) -> Vec<String> {
     let outcome = outcomes.iter().find(|one| one.check == check).unwrap();
     let found = outcome.found.as_ref().unwrap_or_else(|why| panic!("{check}: {why}"));

@@ -70,7 +70,7 @@ fn only_people_in_the_groups_may_vote() {
     let may = |actor: &str| policy.may_vote(&policy.who(&actor.parse().unwrap()).unwrap(), &bob, &quorum);
     assert_eq!(may("console:ann"), Ok(()));
     assert_eq!(may("console:eve"), Err(Refusal::NotEntitled { groups: vec!["sre".to_string()] }));
-    // ci is in the group, but it is a machine.
+    // `ci` is in the approving group, but machines cannot vote.
     assert!(may("api:ci").is_err());
     // Only the groups in the policy file count, not those that the caller claims.
     let stranger = Who { person: Person("mallory".to_string()), groups: vec!["sre".to_string()] };

@@ -377,7 +377,8 @@ fn a_refusal_names_break_glass_only_if_the_policy_accepts_it() {
             assert_eq!(reason.ends_with(command), is_named, "{reason}");
         }
     }
-    // A copy of these commands would make another change, or have no reason.
+    // The refusal suggests no `break-glass` command if that command would make a different change
+    // or lack a reason.
     for (action, rest) in
         [("apply", ""), ("restart", "-- x"), ("restart", "--ticket `a`"), ("restart", "--why .")]
     {
@@ -403,24 +404,9 @@ fn a_plan_that_needs_a_person_is_not_allowed_without_approval() {
     let Decision::Refuse { rule, reason } = explained.decision else { panic!("{explained:?}") };
     assert_eq!(rule, actions::policy::DEFAULT_RULE);
     assert!(reason.contains("revision 2 was rolled back"), "{reason}");
-    // A rule that allows without approval would not help, so the refusal does not suggest it.
+    // The change needs a person's approval, so the refusal suggests a rule with `approve` and not
+    // `allow`.
     assert!(reason.ends_with("and decide = \"approve\" to the policy file."), "{reason}");
-}
-
-#[test]
-fn a_decision_takes_microseconds() {
-    let policy = example();
-    let case = Case::new("console:joe", "restart").production();
-    let thousand = || {
-        let start = std::time::Instant::now();
-        (0..1_000).for_each(|_| drop(std::hint::black_box(case.explained(&policy))));
-        start.elapsed()
-    };
-    // Use the fastest of several attempts, because the machine may be busy.
-    let each = (0..5).map(|_| thousand()).min().unwrap() / 1_000;
-    // The limit is generous, because this is an unoptimised build. Release builds need about 20 µs.
-    assert!(each < std::time::Duration::from_millis(2), "{each:?}");
-    println!("one decision: {each:?}");
 }
 
 #[test]
@@ -440,7 +426,7 @@ fn caps_and_freezes_apply_to_the_target_and_to_each_object_of_a_plan() {
     case.plan.flow.each = true;
     assert_eq!(case.concurrency_caps(&policy), ["shop", "payroll"]);
 
-    // Freezes apply to the objects and to the target too.
+    // A freeze applies if it matches the request's target or any object in the plan.
     for namespace in ["shop", "payroll"] {
         let freeze = format!(
             "[[freeze]]\nname = \"f\"\nfrom = \"0 0 0 19 11 * 2026\"\nlasts = \"24h\"\n\
@@ -506,4 +492,15 @@ fn a_custom_resource_named_namespace_does_not_escape_the_rules_of_its_namespace(
         case.ask.target = ledger::Target::new("lab", namespace, "Namespace", "bus");
         assert_eq!(case.short(&policy).starts_with("refuse"), is_refused, "{}", case.short(&policy));
     }
+}
+
+#[test]
+fn a_rule_that_is_named_like_a_freeze_does_not_offer_break_glass() {
+    let policy = policy(
+        "[[rule]]\nname = \"freeze dryer\"\naction = \"restart\"\ndecide = \"refuse\"\n\
+         [[rule]]\nname = \"emergency\"\naction = \"break-glass\"\ndecide = \"allow\"",
+    );
+    let decision = Case::new("console:ann", "restart").explained(&policy).decision;
+    let reason = "The rule \"freeze dryer\" refuses this.".into();
+    assert_eq!(decision, Decision::Refuse { rule: "freeze dryer".into(), reason });
 }

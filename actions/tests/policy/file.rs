@@ -9,7 +9,7 @@ fn refused(rest: &str) -> String {
     match Policy::parse("p", &format!("{PEOPLE}\n{rest}")) {
         Ok(_) => panic!("this policy should be refused:\n{rest}"),
         Err(error) => {
-            // Skip the lines of PEOPLE.
+            // Subtract the lines of `PEOPLE`, so that the line number refers to `rest`.
             let line = error.line.saturating_sub(PEOPLE.matches('\n').count() + 1);
             format!("{line}:{}: {}", error.column, error.message)
         }

@@ -114,7 +114,8 @@ async fn every_command_works_with_the_rights_that_it_declares_and_no_others() {
             match environment.plan_on(&with(action.rights()), &line).await {
                 Ok(plan) => plan.blast.notes.join("; "),
                 Err(PlanError::Cluster(error)) => panic!("{line}: {error}"),
-                // Accept these errors: the test has no schedule, history, SSH access or database.
+                // These actions cannot be planned, because the test has no schedule, history, SSH
+                // access or database.
                 Err(error) if ["floor", "hpa", "run-on", "restore"].contains(&name) => error.to_string(),
                 Err(error) => panic!("{line}: {error}"),
             }

@@ -109,7 +109,10 @@ async fn a_missing_label_is_named() {
         environment.practice.get("kafka.strimzi.io/v1", "KafkaNodePool", Some("shop"), "events").unwrap();
     pool["metadata"]["labels"] = json!({});
     environment.practice.apply(pool);
-    assert_eq!(refused(&environment, &scale_out(), LINE).await, "kafka is missing");
+    assert_eq!(
+        refused(&environment, &scale_out(), LINE).await,
+        "kafka has no value; check that it exists and is spelled correctly"
+    );
     assert_eq!(
         refused(&environment, &scale_out(), "kafka-scale-out logs --add 2").await,
         "KafkaNodePool shop/logs does not exist"
@@ -139,7 +142,7 @@ async fn no_object_can_smuggle_in_a_formula() {
         "KafkaNodePool.kafka.strimzi.io",
         vec![set("it.spec.storage", value("small"))],
     );
-    // The undo step would contain the old value.
+    // Overwriting the forged placeholder is refused too, because the undo step would contain it.
     let why = refused(&environment, &overwrite, "set-storage events").await;
     assert!(why.contains("contains the key '$'"), "{why}");
 }

@@ -156,7 +156,7 @@ async fn approvers_see_no_secrets_of_the_planned_objects() {
     assert!(matches!(&plan.steps[0], Step::Approve { show, .. } if show == "(hidden)"), "{:?}", plan.steps);
 }
 
-/// The copied value is in another field, whose name does not mark it as a secret.
+/// A secret stays hidden even if a runbook copies it to a variable with a harmless name.
 #[tokio::test]
 async fn a_copy_of_a_secret_stays_hidden() {
     let environment = Environment::shop().await;
@@ -229,14 +229,14 @@ async fn a_runbook_is_refused_with_a_reason() {
         ),
         (
             with(when(op(at("it.spec.replicas"), Equal, value(4)), None), scale()),
-            "this must be true first: it.spec.replicas == 4",
+            "a precondition of the runbook is not met: it.spec.replicas == 4",
         ),
         (with(when(op(query, Equal, value(1)), None), scale()), "$it must be a text or a number"),
         (with(when(unread, None), scale()), "could not read promql(\"sum(up)\"): "),
         (with(when(value(true), None), vec![set("it.spec.replicas", value(3))]), "nothing to do: "),
         (
             with(when(value(true), None), vec![set("it.spec.replicas", at("it.spec.size"))]),
-            "it.spec.size is missing",
+            "it.spec.size has no value; check that it exists and is spelled correctly",
         ),
         (
             with(when(value(true), None), vec![set("it.spec.replicas.x", value(3))]),

@@ -3,7 +3,7 @@
 use super::environment::{Environment, NAMESPACE, STEP, deployment, eventually};
 use actions::gate::Submitted;
 use jiff::Timestamp;
-use ledger::{Ask, Related, RequestId, RequestState, Risk, Target, VersionFilter, testing};
+use ledger::{Ask, RequestId, RequestOrigin, RequestState, Risk, Target, VersionFilter, testing};
 use serde_json::{Value, json};
 
 /// Submits a request of ann to apply a file with these objects.
@@ -18,7 +18,7 @@ async fn apply(env: &Environment, objects: &[Value]) -> Submitted {
         why: None,
         ..testing::ask("")
     };
-    env.gate().submit(ask, &Related::Nothing, Timestamp::now()).await.expect("an answer")
+    env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an answer")
 }
 
 async fn applied(env: &Environment, objects: &[Value]) -> (RequestId, RequestState, String) {
@@ -57,7 +57,7 @@ async fn a_file_creates_and_changes_objects_and_the_next_one_removes_what_it_no_
     let fewer = [settings(json!({"LOG_LEVEL": "debug"}))];
     assert_eq!(applied(&env, &fewer).await.1, RequestState::Succeeded);
     assert_eq!(data(&env), Some(json!({"LOG_LEVEL": "debug"})));
-    assert!(matches!(apply(&env, &fewer).await, Submitted::Nothing(_)));
+    assert!(matches!(apply(&env, &fewer).await, Submitted::NoChange(_)));
 }
 
 #[tokio::test]
@@ -219,7 +219,7 @@ async fn a_new_value_restarts_its_readers_and_is_undone_if_one_of_them_fails() {
     assert!(first.is_some() && restarted("other").is_none());
 
     let mut broken = reader("b", "crash");
-    // With this deadline, the undo does not wait long for the Deployment, which cannot start.
+    // The Deployment cannot start. A short deadline keeps the undo from waiting long for it.
     broken["spec"]["progressDeadlineSeconds"] = json!(1);
     env.practice.apply(broken);
     env.practice.settled().await;

@@ -22,7 +22,7 @@ async fn only_others_in_the_right_group_approve_the_rest() {
         Decided::Refused(Refusal::OwnRequest)
     );
 
-    // People answer with a click on the card, like a vote.
+    // A click on the card answers the run's question in the same way as it casts a vote.
     let outcome = env.gate().vote(&click(id, Verdict::Approve, &question), Timestamp::now()).await.unwrap();
     assert!(matches!(outcome, Decided::Accepted(_)), "{outcome:?}");
     env.ends(id, RequestState::Succeeded).await;
@@ -84,7 +84,7 @@ async fn a_run_cannot_succeed_as_a_temporary_change_that_never_began() {
     let claim =
         env.ledger.claim_runs("w0", std::time::Duration::from_secs(60), 1, now).await.unwrap().remove(0);
     env.ledger.begin_verify(&claim.fence, now + jiff::SignedDuration::from_mins(1), now).await.unwrap();
-    env.ledger.begin_undo(&claim.fence, "the time of the temporary change is over", now).await.unwrap();
+    env.ledger.begin_undo(&claim.fence, ledger::UndoCause::TimeIsOver, "forged", now).await.unwrap();
     env.ledger.release_run(&claim.fence).await.unwrap();
     let _runner = env.runner("w1").await;
     assert_ne!(env.end(id).await.0, RequestState::Succeeded);

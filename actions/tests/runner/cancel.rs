@@ -29,7 +29,7 @@ async fn a_run_cancelled_during_verification_keeps_its_change() {
     env.cancel(id).await;
     let note = env.ends(id, RequestState::Cancelled).await;
     assert!(
-        note.contains("step 1 of 1 (change Deployment checkout) was done and stays")
+        note.contains("step 1 of 1 (change Deployment checkout) was done and remains in effect")
             && note.contains("To undo this by hand"),
         "{note}"
     );

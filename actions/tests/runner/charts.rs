@@ -1,4 +1,4 @@
-//! Tests that a Helm chart harms nobody else, and reveals no secret values.
+//! Tests that a Helm chart cannot harm other releases or people, or reveal secret values.
 
 use super::environment::{CLUSTER, Environment, NAMESPACE, broken_webhook};
 use super::release::{Helm, LEVEL, WORKLOAD, source};
@@ -6,7 +6,7 @@ use actions::gate::Submitted;
 use actions::helm::{Settings, configure};
 use futures::{StreamExt, stream::FuturesUnordered};
 use jiff::Timestamp;
-use ledger::{Ask, Related, RequestState, Target, private::tables_with, testing};
+use ledger::{Ask, RequestOrigin, RequestState, Target, private::tables_with, testing};
 use serde_json::{Value, json};
 
 const SECRET: &str = "sw0rdfish";
@@ -65,7 +65,7 @@ async fn submit(env: &Environment, action: &str, who: &str, parameters: Value) -
         why: None,
         ..testing::ask("")
     };
-    env.gate().submit(ask, &Related::Nothing, Timestamp::now()).await.expect("an answer")
+    env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an answer")
 }
 
 #[tokio::test]
@@ -176,8 +176,9 @@ async fn templates_of_the_requester_get_no_stored_secrets() {
     }
     // `MFRGG===` is `abc` in base32.
     assert!(refusal(&uploaded, "db: {password: abc}").await.contains("MFRGG==="));
-    // Helm chooses one of these two keys at random. The check and the chart must see the same.
-    // Both values fail, so that nothing is requested.
+    // Helm treats the keys `'1'` and `1` as equal and picks one at random. Repeat the upgrade to
+    // check that the template in `'1'` never bypasses Petrel's check. `replicas: many` makes each
+    // upgrade fail.
     let trap = format!("image: {{'1': '{steal}', 1: plain}}\nreplicas: many");
     for _ in 0..12 {
         let why = refusal("repo/web", &trap).await;
@@ -189,7 +190,8 @@ async fn templates_of_the_requester_get_no_stored_secrets() {
     let Submitted::Request { request, .. } = plain else { panic!("{plain:?}") };
     helm.env.ends(request.id, RequestState::Succeeded).await;
 
-    // A template can also wait in the stored values, until a chart may read the cluster.
+    // A template in the stored values of a release is refused too, once charts may read the
+    // cluster.
     allow(false);
     let stored = upgrade(&helm.env, "repo/web", "{image: '{{ 1 }}', db: {password: abc}}").await;
     let Submitted::Request { request, .. } = stored else { panic!("{stored:?}") };
@@ -300,11 +302,10 @@ async fn secret_values_are_hidden_wherever_a_chart_copies_them() {
     let newest = helm.history().await[0].read(&helm.env.cluster()).await.expect("the release");
     assert!(newest.info.notes.contains(SECRET) && !newest.values_and_notes().contains(SECRET));
 
-    let warning =
-        "the chart copies secret values into Deployment web, ConfigMap web, so you cannot check them";
+    let warning = "the chart copies secret values into Deployment web, ConfigMap web; the diff hides them, so you cannot check them";
     assert!(request.plan.blast.notes.iter().any(|note| note == warning), "{:?}", request.plan.blast.notes);
 
-    // A new password is a change that approvers can see.
+    // The diff shows approvers that a password has changed.
     runner.stop().await;
     let diff = async |values: &str| match upgrade(&helm.env, &chart, values).await {
         Submitted::Request { request, .. } => request.plan.diff.clone(),
@@ -338,7 +339,7 @@ async fn people_learn_that_definitions_may_remain_after_a_failed_installation() 
     let Some(helm) = Helm::new("charts_remains").await else { return };
     let chart = helm.upload("1.0.0", LEVEL).await;
     let id = helm.env.ask(&format!("helm-install web {chart}")).await;
-    // Helm creates the definitions, and then cannot store the release.
+    // Helm creates the CustomResourceDefinitions, and then fails to store the release.
     helm.env.practice.apply(broken_webhook("CREATE", "secrets"));
     let _runner = helm.env.runner("w1").await;
     let note = helm.env.ends(id, RequestState::RolledBack).await;

@@ -155,7 +155,7 @@ impl Frozen {
                 if let Some(length) = wanted.recv().await {
                     std::thread::sleep(length);
                 }
-                // The runner continues, but its runs belong to others now.
+                // The paused runner wakes up after other runners have taken over its runs.
                 working.stop().await;
             });
         });

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use ledger::private::{test_database, test_keys};
 pub use ledger::testing::eventually;
 use ledger::{
-    Actor, Ask, Connect, Decided, Decision, Keys, Ledger, Person, Plan, Related, Request, RequestId,
+    Actor, Ask, Connect, Decided, Decision, Keys, Ledger, Person, Plan, Request, RequestId, RequestOrigin,
     RequestState, RequestView, Stored, Target, testing,
 };
 use practice::{Audited, Practice, PracticeConfig};
@@ -135,8 +135,8 @@ impl Environment {
         practice.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}));
         let folder = tempfile::tempdir().expect("a folder");
         let kubeconfig = folder.path().join("kubeconfig");
-        // The generated roles do not allow faults of nodes, which only practice clusters have.
-        // The generated roles do not allow changes of a `[[cluster.pool]]` either.
+        // Add two rights that the generated roles lack: patching nodes to simulate faults, and
+        // changing a `[[cluster.pool]]`.
         let pool = RbacResource("eks.services.k8s.aws", "nodegroups");
         let more = [may([Verb::Patch], [NODES]), may([Verb::Get, Verb::Patch], [pool])];
         let text = with_rights(&practice, &[all_rights(), more.concat()].concat());
@@ -260,9 +260,9 @@ impl Environment {
         deployment["spec"]["template"]["spec"]["containers"][0]["image"].as_str().expect("an image").into()
     }
 
-    /// Plans a command such as `scale deploy/checkout 6` like the gate.
-    /// Does not submit the request. If `tweak` changes the plan, planning again gives another plan.
-    /// The run then only starts if the target has not changed.
+    /// Plans a command such as `scale deploy/checkout 6` like the gate, but does not submit it. If
+    /// `tweak` changes the plan, the run starts only while its target is unchanged, because
+    /// planning again would give another plan.
     pub async fn planned(&self, line: &str, tweak: impl FnOnce(&mut Plan)) -> Request {
         // Round to microseconds, like the database.
         let now = Timestamp::from_microsecond(Timestamp::now().as_microsecond()).expect("in range");
@@ -326,7 +326,7 @@ impl Environment {
 
     pub async fn submit(&self, request: &Request) -> RequestId {
         let plan = self.plans.lock().expect("the plans")[&request.id].clone();
-        let stored = self.ledger.submit(request, &plan, &[], &Related::Nothing).await.expect("submitted");
+        let stored = self.ledger.submit(request, &plan, &[], &RequestOrigin::Other).await.expect("submitted");
         assert_eq!((stored, request.state), (Stored::New, RequestState::Approved));
         request.id
     }

@@ -7,7 +7,7 @@ use ledger::{APPROVAL_LASTS_S, Claim, Phase, Plan, Request, RequestState, Shown}
 use serde_json::json;
 use std::time::Duration;
 
-/// Creates a run that a crashed worker has claimed. Its approval expired this long ago.
+/// Creates a run that a crashed worker has claimed. `ago` is the time since its approval expired.
 async fn claimed(env: &Environment, ago: SignedDuration) -> Claim {
     claimed_with(env, ago, |_| {}).await
 }
@@ -22,7 +22,7 @@ async fn claimed_with(env: &Environment, ago: SignedDuration, tweak: impl FnOnce
     env.ledger.claim_runs("dead", Duration::ZERO, 1, soon).await.expect("claims").pop().expect("a claim")
 }
 
-/// Stores that the worker crashed during the first change, which has not happened.
+/// Records the first step as intended, as if the worker had crashed just before making the change.
 async fn intend(env: &Environment, claim: &Claim) {
     let metadata = &env.get("Deployment", "checkout").expect("the deployment")["metadata"];
     let intent = json!({
@@ -68,7 +68,7 @@ async fn another_worker_completes_a_first_change_that_began_just_in_time() {
     assert_eq!(env.replicas("checkout"), 4);
 }
 
-/// The success of such a plan is the proof that lets a pipeline continue.
+/// A pipeline treats the success of a plan without steps as an approval, and continues.
 #[tokio::test]
 async fn a_plan_without_steps_does_not_succeed_after_its_approval_has_expired() {
     let env = Environment::new("runner_expired_result").await;

@@ -20,7 +20,7 @@ async fn an_answer_that_is_lost_is_read_back_and_the_change_is_not_repeated() {
     env.deployment("checkout", 2).await;
     env.practice.apply(cron_job());
     let delete = format!("delete-pod pod/{}", env.pod("checkout").await);
-    // Some commands must lose two responses, because a dry run comes before the first step.
+    // Drop two responses for commands that send a dry run before their first step.
     for (line, lost) in [(delete.as_str(), 2), ("scale deploy/checkout 4", 1), ("run-job cj/nightly", 2)] {
         let before = env.effects().len();
         let id = env.ask(line).await;

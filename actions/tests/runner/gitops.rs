@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use ledger::{Ask, Related, RequestId, RequestState};
+use ledger::{Ask, RequestId, RequestOrigin, RequestState};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -201,7 +201,7 @@ async fn healing_makes_a_temporary_change_where_a_tool_would_revert_it() {
     let lasts = async |actor: &str, name: &str| {
         let ask = env.planned(&format!("scale deploy/{name} 4"), |_| {}).await.ask;
         let ask = Ask { key: RequestId::new().to_string(), actor: actor.parse().unwrap(), ..ask };
-        match env.gate().submit(ask, &Related::Nothing, Timestamp::now()).await.unwrap() {
+        match env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.unwrap() {
             Submitted::Request { request, .. } => request.ask.parameters["for_s"].as_u64(),
             other => panic!("no request: {other:?}"),
         }

@@ -38,8 +38,8 @@ async fn after_a_run_helm_upgrades_without_a_conflict_and_owns_its_fields() {
         let managers = found["metadata"]["managedFields"].to_string();
         assert!(managers.contains("helm") && !managers.contains("petrel\""), "{line}: {managers}");
     }
-    // Helm again owns the fields that Petrel changed.
-    // So Helm removes a field that the next chart leaves out.
+    // After the run, Helm owns the changed fields again, so it can remove a field that the next
+    // chart leaves out.
     let mut next = chart("shop/app:2");
     next["metadata"]["labels"] = json!({"app": "checkout"});
     let upgraded = upgrade(&env, &next).await.expect("an upgrade without a conflict");
@@ -53,7 +53,8 @@ async fn petrel_gives_up_its_fields_even_if_answers_were_lost() {
     upgrade(&env, &chart("shop/app:1")).await.expect("an installation");
     env.practice.settled().await;
     let id = env.ask("scale deploy/checkout 4").await;
-    // The answers to the step and to the patch that gives up ownership are lost.
+    // Drop two responses: one for the change, and one for the patch that gives up Petrel's
+    // ownership of the field.
     env.practice.faults().drop_answers(2);
     let _runner = env.runner("w1").await;
     env.ends(id, RequestState::Succeeded).await;

@@ -97,7 +97,8 @@ async fn a_proposal_changes_the_autoscaler_once_and_can_be_undone() {
     let after = spec(&env, "checkout-hpa").expect("the HPA");
     let target = &after["metrics"][0]["resource"]["target"]["averageUtilization"];
     assert!(target.as_u64().is_some_and(|target| target > 40), "{after}");
-    // The number of replicas for the current load if the pods use all that they request.
+    // Compute the replicas that the current load needs if each pod uses its whole CPU request.
+    // Subtract a margin of 10 %.
     let needed = (cores(jiff::Timestamp::now().as_second(), 0.0) / 0.5 * 0.9).floor() as u64;
     assert!(after["minReplicas"].as_u64().is_some_and(|min| min >= needed), "{after}, needed {needed}");
     assert_eq!(after["maxReplicas"], 40, "a maximum is never lowered");
@@ -113,14 +114,14 @@ async fn a_proposal_changes_the_autoscaler_once_and_can_be_undone() {
         "{facts:?}"
     );
 
-    // A second request finds nothing to do.
-    // After a later change, the stored state is still the one before Petrel's first change.
+    // Repeating the proposal finds nothing to change. After a later proposal, the annotation still
+    // holds the HPA from before Petrel's first change.
     let request = env.view(id).await.request;
     let propose =
         async |at: jiff::Timestamp| plan(&env, "hpa propose deploy/checkout", &at.to_string()).await;
     let again = propose(request.created_at).await.unwrap_err();
     assert!(again.to_string().contains("change its minimum by a tenth or less"), "{again}");
-    // The load at one of these hours differs enough for another proposal.
+    // Try several times of day, until the load differs enough for another proposal.
     let mut step = None;
     for hours in [6, 9, 12] {
         step = step.or(propose(request.created_at - jiff::SignedDuration::from_hours(hours)).await.ok());
@@ -131,8 +132,8 @@ async fn a_proposal_changes_the_autoscaler_once_and_can_be_undone() {
     let kept = body["metadata"]["annotations"]["petrel.dev/previous-hpa"].as_str().expect("an annotation");
     assert_eq!(serde_json::from_str::<Value>(kept).expect("a spec"), before);
 
-    // An hour later, the load is as forecast. Otherwise Petrel would request a rollback.
-    // The load of the practice workload peaks at 83 % of its requests.
+    // An hour later, the load matches the forecast, so Petrel requests no rollback. The CPU bound
+    // is 90 %, because the practice workload peaks at 83 % of its requests.
     let bounds = Bounds { cpu: 0.9, ..Bounds::default() };
     let hour = request.updated_at + jiff::SignedDuration::from_hours(1);
     let watch = AppliedProposal::begin(&env.cluster(), &request).await.unwrap().expect("a forecast");
@@ -236,7 +237,7 @@ async fn an_autoscaler_can_also_scale_by_the_forecast() {
     shop(&unpredictable, Some(generous())).await;
     let line = "hpa propose deploy/checkout --external predicted_cpu";
     let refused = plan(&unpredictable, line, "2026-11-21T12:00:00Z").await.unwrap_err().to_string();
-    assert!(refused.starts_with("it cannot scale by a forecast: "), "{refused}");
+    assert!(refused.starts_with("the HPA cannot scale by a forecast: "), "{refused}");
 }
 
 #[tokio::test]

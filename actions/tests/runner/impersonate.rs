@@ -8,7 +8,7 @@ use actions::{
     runbook::Statement,
 };
 use jiff::Timestamp;
-use ledger::{Condition, Formula, FormulaOperation, ObjectRef, Read, Related, RequestState, Step};
+use ledger::{Condition, Formula, FormulaOperation, ObjectRef, Read, RequestOrigin, RequestState, Step};
 use serde_json::{Value, json};
 
 const RBAC: &str = "rbac.authorization.k8s.io/v1";
@@ -106,7 +106,7 @@ async fn a_requester_who_has_lost_the_right_changes_nothing_and_reads_which_righ
     // The gate refuses the next request while it plans, before anybody approves it.
     let ask = env.view(id).await.request.ask;
     let ask = ledger::Ask { key: "again".into(), ..ask };
-    match env.gate().submit(ask, &Related::Nothing, Timestamp::now()).await.expect("an answer") {
+    match env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an answer") {
         Submitted::NoPlan(why) => assert!(why.contains(missing), "{why}"),
         other => panic!("{other:?}"),
     }
@@ -123,10 +123,10 @@ async fn a_cleanup_needs_the_rights_of_the_requester_when_it_is_planned() {
     let env = environment("runner_stop_right").await;
     let submit = async |name: &str| {
         let ask = env.planned(&format!("{name} deploy/checkout"), |_| {}).await.ask;
-        env.gate().submit(ask, &Related::Nothing, Timestamp::now()).await.expect("an answer")
+        env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an answer")
     };
     assert!(matches!(submit("grow-or-shrink").await, Submitted::Request { .. }));
     let refused = submit("grow-or-delete").await;
-    let missing = "the cluster does not allow this: `on stop` would delete Deployment checkout";
+    let missing = "the cluster does not allow this: the runbook's `on stop` block needs permission to delete Deployment checkout";
     assert_eq!(refused, Submitted::NoPlan(missing.into()));
 }

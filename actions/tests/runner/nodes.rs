@@ -69,8 +69,8 @@ async fn a_pool_grows_to_what_its_pods_need_and_is_verified_by_its_own_status() 
     provide_machines(&env).await;
     env.ends(id, RequestState::Succeeded).await;
     let request = env.view(id).await.request;
-    // The pods need three nodes.
-    // Six nodes leave three after the loss of one zone (two nodes) and one more node.
+    // The pool grows to six nodes: three for the pods, two for the loss of a zone, and one for the
+    // loss of another node.
     assert_eq!(request.plan.summary, "scale MachineDeployment workers from 3 to 6 nodes");
     assert!(request.plan.diff.contains("replicas: 6"), "{}", request.plan.diff);
     assert_eq!(workers(&env)["spec"]["replicas"], 6);

@@ -194,11 +194,11 @@ async fn a_missing_part_of_an_answer_fails_at_once() {
         view.run.and_then(|run| run.progress).filter(|line| line.contains("failed"))
     });
     let said = question.await;
-    assert!(said.contains(r#"header(task, "user-task-id") is missing"#), "{said} {:?}", view.request.state);
+    assert!(said.contains(r#"header(task, "user-task-id") has no value"#), "{said} {:?}", view.request.state);
 }
 
-/// Runs a runbook that changes a setting of a service, and then fails.
-/// `shows` returns the setting that the service reports, given the numbers of changes and reads.
+/// Runs a runbook that changes a setting of a service, and then fails. The callback `shows` answers
+/// each read of the setting, given the numbers of changes and reads so far.
 async fn changed_setting(
     name: &str,
     shows: impl Fn(u32, u32) -> (u16, Value) + Send + Sync + 'static,

@@ -3,14 +3,14 @@
 use super::environment::{Environment, deployment, eventually};
 use actions::gate::Submitted;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Ask, Related, RequestId, RequestState};
+use ledger::{Ask, RequestId, RequestOrigin, RequestState};
 
 /// Requests a change that starts in `seconds`.
 async fn plan(env: &Environment, line: &str, seconds: i64) -> RequestId {
     let now = Timestamp::now();
     let at = Timestamp::from_second(now.as_second() + seconds).expect("in range");
     let ask = Ask { not_before: Some(at), ..env.planned(line, |_| {}).await.ask };
-    match env.gate().submit(ask, &Related::Nothing, now).await.expect("an answer") {
+    match env.gate().submit(ask, &RequestOrigin::Other, now).await.expect("an answer") {
         Submitted::Request { request, .. } => request.id,
         other => panic!("{other:?}"),
     }
@@ -34,7 +34,8 @@ async fn a_change_runs_at_its_planned_start_and_not_before() {
     assert_eq!(env.keys(), [format!("{id}/1/act/0")]);
 }
 
-/// Petrel does not run the new plan, although the policy would allow it without approval.
+/// If the plan has changed by the planned start, Petrel does not run it, even if the policy would
+/// allow it without approval.
 #[tokio::test]
 async fn nothing_runs_at_the_planned_start_if_the_plan_would_differ() {
     let env = Environment::new("runner_planned_other").await;

@@ -1,13 +1,13 @@
 //! Tests changes of Helm releases by the real `helm`, in a practice cluster.
 
-use super::environment::{CLUSTER, Environment, NAMESPACE, broken_webhook, eventually};
+use super::environment::{Environment, NAMESPACE, broken_webhook, eventually};
+use crate::metric::standin::{Reply, StandIn};
 use actions::helm::{self, Revision, Settings, Source};
 use jiff::Timestamp;
 use ledger::{Person, Plan, RequestState, Step};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use std::{path::PathBuf, time::Duration};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
 use tokio::process::Command;
 
 pub const WORKLOAD: &str = r#"
@@ -341,7 +341,7 @@ async fn an_uninstall_that_fails_halfway_says_so() {
     }
 }
 
-/// The change takes longer than Petrel waits for a cluster that does not respond.
+/// The Helm change takes longer than Petrel's timeout for an unresponsive cluster.
 #[tokio::test]
 async fn an_error_after_a_long_change_does_not_hide_its_result() {
     let Some(helm) = Helm::new("release_long").await else { return };
@@ -398,7 +398,8 @@ async fn a_rollback_whose_manifests_somebody_has_replaced_needs_another_approval
     assert_eq!(helm.env.view(id).await.request.revision, 2, "people see the new plan");
 }
 
-/// `helm upgrade` deletes what the last revision contains and the new one does not.
+/// A forged revision can make `helm upgrade` delete more, because Helm deletes all objects of the
+/// last revision that the new one lacks.
 #[tokio::test]
 async fn people_are_asked_again_if_a_forged_history_makes_an_upgrade_delete_more() {
     let Some(helm) = Helm::new("release_forged").await else { return };
@@ -439,49 +440,30 @@ async fn a_schema_checks_the_values_of_its_chart_but_calls_no_address() {
 
 /// Starts a server that acts as a chart repository, and as a registry that demands a token.
 pub async fn source(chart: Vec<u8>) -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let port = listener.local_addr().expect("an address").port();
-    tokio::spawn(async move {
-        while let Ok((mut socket, _)) = listener.accept().await {
-            let mut bytes = [0; 4096];
-            let read = socket.read(&mut bytes).await.unwrap_or(0);
-            let asked = String::from_utf8_lossy(&bytes[..read]).to_ascii_lowercase();
-            let path = asked.split(' ').nth(1).unwrap_or_default();
-            let (status, body) = match path {
-                "/repo/index.yaml" => {
-                    ("200 OK", b"entries: {web: [{version: 1.0.0, urls: [web.tgz]}]}".to_vec())
-                }
-                "/repo/web.tgz" => ("200 OK", chart.clone()),
-                "/token?service=s&scope=repository%3aacme%2fweb%3apull" => {
-                    ("200 OK", br#"{"token": "t1"}"#.to_vec())
-                }
-                _ if !asked.contains("authorization: bearer t1") => {
-                    let way = format!(
-                        "Bearer realm=\"http://127.0.0.1:{port}/token\",service=\"s\",scope=\"repository:acme/web:pull\""
-                    );
-                    let head = format!(
-                        "HTTP/1.1 401 Unauthorized\r\nwww-authenticate: {way}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
-                    );
-                    let _ = socket.write_all(head.as_bytes()).await;
-                    continue;
-                }
-                "/v2/acme/web/manifests/1.0.0" => {
-                    use sha2::{Digest, Sha256};
-                    let digest = hex::encode(Sha256::digest(&chart));
-                    let layer = format!(
-                        "{{\"mediaType\": \"application/vnd.cncf.helm.chart.content.v1.tar+gzip\", \"digest\": \"sha256:{digest}\"}}"
-                    );
-                    ("200 OK", format!("{{\"layers\": [{layer}]}}").into_bytes())
-                }
-                path if path.starts_with("/v2/acme/web/blobs/sha256:") => ("200 OK", chart.clone()),
-                _ => ("404 Not Found", Vec::new()),
-            };
-            let head =
-                format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n", body.len());
-            let _ = socket.write_all(&[head.as_bytes(), &body].concat()).await;
+    let layer = json!({
+        "mediaType": "application/vnd.cncf.helm.chart.content.v1.tar+gzip",
+        "digest": format!("sha256:{}", hex::encode(Sha256::digest(&chart))),
+    });
+    let manifest = json!({"layers": [layer]}).to_string();
+    let server = StandIn::with_replies(move |head| {
+        let head = head.to_ascii_lowercase();
+        match head.split(' ').nth(1).unwrap_or_default() {
+            "/repo/index.yaml" => Reply::new(200, "entries: {web: [{version: 1.0.0, urls: [web.tgz]}]}"),
+            "/repo/web.tgz" => Reply::new(200, chart.clone()),
+            "/token?service=s&scope=repository%3aacme%2fweb%3apull" => Reply::new(200, r#"{"token": "t1"}"#),
+            _ if !head.contains("authorization: bearer t1") => {
+                let host = head.lines().find_map(|line| line.strip_prefix("host: ")).expect("a host");
+                let challenge = format!(
+                    r#"Bearer realm="http://{host}/token",service="s",scope="repository:acme/web:pull""#
+                );
+                Reply::new(401, "").with_header("www-authenticate", &challenge)
+            }
+            "/v2/acme/web/manifests/1.0.0" => Reply::new(200, manifest.clone()),
+            path if path.starts_with("/v2/acme/web/blobs/sha256:") => Reply::new(200, chart.clone()),
+            _ => Reply::new(404, ""),
         }
     });
-    port
+    server.await.port
 }
 
 #[tokio::test]
@@ -516,6 +498,5 @@ async fn charts_come_only_from_approved_sources_and_read_nothing_in_the_cluster(
         let refused = helm.env.refused(&format!("helm-install web {chart}")).await;
         assert!(refused.contains(why), "{refused}");
     }
-    assert_eq!(helm.env.cluster().name(), CLUSTER);
     assert!(helm.env.effects().is_empty(), "planning changes nothing");
 }

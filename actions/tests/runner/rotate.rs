@@ -155,8 +155,8 @@ async fn a_kill_during_the_command_loses_no_line_and_rotates_once() {
             *count == 1
         };
         if first {
-            // The command has run, but nobody receives its answer.
-            // `block_in_place` lets other tasks continue.
+            // Hold back the answer to the command, which has already run. `block_in_place` lets
+            // other tasks continue.
             let _ = tokio::task::block_in_place(|| wait.lock().expect("the wait").recv());
         }
         Some(done)

@@ -4,13 +4,14 @@ use super::act::cron_job;
 use super::environment::{Environment, deployment, eventually};
 use actions::gate::Submitted;
 use jiff::Timestamp;
-use ledger::{EntryFilter, Keys, Related, Request, RequestId, RequestState, private::tables_with};
+use ledger::{EntryFilter, Keys, Request, RequestId, RequestOrigin, RequestState, private::tables_with};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tracing::{Event, Level, Metadata, Subscriber, field, span};
 
-/// Every planted secret contains this text. The digit keeps it from looking like a program name.
+/// Every secret in these tests contains this text. It has a digit, so that Petrel does not mistake
+/// it for a program name.
 const SECRET: &str = "sw0rdfish";
 
 /// A freeze that refuses bob's requests only after planning, because it depends on the plan.
@@ -53,7 +54,7 @@ async fn the_database_contains_no_secret_of_a_plan() {
     let ask = async |actor: &str, line: &str| -> Request {
         let mut ask = env.planned(line, |_| {}).await.ask;
         (ask.key, ask.actor) = (RequestId::new().to_string(), actor.parse().expect("an actor"));
-        match env.gate().submit(ask, &Related::Nothing, Timestamp::now()).await.expect("an answer") {
+        match env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an answer") {
             Submitted::Request { request, .. } => *request,
             other => panic!("{other:?}"),
         }

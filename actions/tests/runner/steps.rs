@@ -254,7 +254,7 @@ async fn an_undo_restores_all_that_nobody_else_has_changed() {
     answer(&env, id, "bob", RunChoice::Undo, None).await;
     let (state, note) = env.end(id).await;
     assert_eq!((state, all_replicas(&env)), (RequestState::Failed, [2, 7, 2]), "{note}");
-    assert!(note.contains("has changed Deployment cart since"), "{note}");
+    assert!(note.contains("has changed Deployment cart in the meantime"), "{note}");
 }
 
 #[tokio::test]
@@ -282,7 +282,10 @@ async fn a_waiting_run_can_be_cancelled() {
     paused(&env, id).await;
     env.cancel(id).await;
     let note = env.ends(id, RequestState::Cancelled).await;
-    assert!(note.contains("step 1 of 2 (change Deployment checkout) was done and stays"), "{note}");
+    assert!(
+        note.contains("step 1 of 2 (change Deployment checkout) was done and remains in effect"),
+        "{note}"
+    );
 }
 
 #[tokio::test]
@@ -370,8 +373,8 @@ async fn a_temporary_change_outlasts_a_brief_refusal_and_calls_people_after_a_lo
         }
         let (state, note) = env.end(id).await;
         assert_eq!((state, env.replicas("checkout")), (end, replicas), "{note}");
-        // Cards recognise a failed undo by these words.
-        assert_eq!(note.contains(". Not undone: "), end == RequestState::Unknown, "{note}");
+        let failure = (end == RequestState::Unknown).then_some(ledger::RunFailure::UndoFailed);
+        assert_eq!(env.view(id).await.request.failure, failure, "{note}");
     }
 }
 
@@ -414,7 +417,8 @@ async fn a_step_of_a_failed_item_does_not_run_after_its_worker_died_while_skippi
     let steps = vec![scale("cart", -1), delete, scale("stock", 3)];
     let id = ask(&env, steps, Flow { items, may_fail: 1, ..Flow::default() }).await;
 
-    // Skipping a step takes two writes. This worker makes only the first one.
+    // Older versions skipped a step with two database writes. Simulate such a worker that crashes
+    // between them.
     let now = Timestamp::now();
     let claims = env.ledger.claim_runs("w1", Duration::from_secs(1), 1, now).await.unwrap();
     let fence = &claims[0].fence;
@@ -470,7 +474,7 @@ async fn a_run_that_somebody_stops_ends_what_it_has_begun() {
     assert_eq!((state, all_replicas(&env)), (RequestState::Cancelled, [4, 1, 2]), "{note}");
 }
 
-/// Returns the number of log entries that runners wrote for a request, without their claims.
+/// Counts the audit log entries that runners wrote for a request, except `run.claimed`.
 pub async fn writes(env: &Environment, id: RequestId) -> usize {
     let filter = EntryFilter { request: Some(id), limit: 200, ..EntryFilter::default() };
     let entries = env.ledger.entries(&filter).await.unwrap();

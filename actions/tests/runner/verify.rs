@@ -5,7 +5,7 @@ use actions::cluster::ClusterConfig;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, Patch, PatchParams};
-use ledger::{Condition, ObjectRef, RequestState, StepState};
+use ledger::{Condition, ObjectRef, RequestState, RunFailure, StepState};
 use practice::PracticeConfig;
 use serde_json::json;
 use std::time::Duration;
@@ -18,6 +18,7 @@ async fn an_image_that_crashes_is_undone() {
     let id = env.ask("set-image deploy/checkout app=crash").await;
     let note = env.ends(id, RequestState::RolledBack).await;
     assert!(note.contains("CrashLoopBackOff") && note.contains("Undone"), "{note}");
+    assert_eq!(env.view(id).await.request.failure, Some(RunFailure::UnverifiedUndone));
     assert_eq!(env.image("checkout"), "shop/app:1");
     assert_eq!(env.keys(), [format!("{id}/1/act/0"), format!("{id}/1/undo/0")]);
     let states: Vec<StepState> = env.view(id).await.steps.iter().map(|step| step.state).collect();
@@ -49,14 +50,27 @@ async fn undoing_the_restart_of_a_crashing_workload_does_not_wait_for_its_rollou
     let note = env.ends(id, RequestState::RolledBack).await;
     let (_, problem) = note.split_once("Undone, but there is a problem: ").expect(&note);
     assert!(problem.contains("CrashLoopBackOff"), "{note}");
+    assert_eq!(env.view(id).await.request.failure, Some(RunFailure::UnverifiedUnhealthy));
 }
 
-/// Fixes a Deployment whose second release has exceeded its progress deadline, with `line`.
-/// The controller is slow.
-/// For a while after a change, the old condition appears with the new `observedGeneration`.
+#[tokio::test]
+async fn scaling_is_not_blamed_for_pods_that_were_already_failing() {
+    let env = Environment::new("runner_scale_failing").await;
+    env.practice.apply(deployment("checkout", 1, "crash"));
+    env.practice.settled().await;
+    let id = env.ask("scale deploy/checkout 2").await;
+    let notes = env.view(id).await.request.plan.blast.notes.join("; ");
+    assert!(notes.contains("pods are already failing (1 of 1)"), "{notes}");
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::RolledBack).await;
+    assert!(note.contains(". Pods were already failing before this change. Undone"), "{note}");
+}
+
+/// Runs the command `line` to fix a Deployment whose rollout has exceeded its progress deadline.
+/// The simulated controller is slow: after the fix, it briefly reports the old failure with the new
+/// `observedGeneration`.
 async fn fixes_a_stuck_rollout(name: &str, strategy: &str, line: &str) {
-    // The old condition stays for twice the `lag`.
-    // Twice the `lag` is longer than the runner's pause between two checks.
+    // The outdated condition stays for twice the `lag`, long enough for the runner to see it.
     let config =
         PracticeConfig { name: CLUSTER.into(), lag: Duration::from_millis(250), ..PracticeConfig::default() };
     let env = Environment::with(name, config).await;
@@ -104,10 +118,13 @@ async fn an_object_that_somebody_else_changed_is_not_undone() {
     env.practice.apply(changed);
     let note = env.ends(id, RequestState::Failed).await;
     assert!(
-        note.contains("Not undone: someone or something else has changed Deployment checkout since"),
+        note.contains(
+            "Not undone: someone or something else has changed Deployment checkout in the meantime"
+        ),
         "{note}"
     );
     assert_eq!((env.image("checkout").as_str(), env.replicas("checkout")), ("crash", 5));
+    assert_eq!(env.view(id).await.request.failure, Some(RunFailure::Unverified));
     assert_eq!(env.keys(), [format!("{id}/1/act/0")]);
 }
 
@@ -155,6 +172,29 @@ async fn a_change_is_undone_although_an_autoscaler_has_scaled_the_workload() {
     deployments.patch_scale("checkout", &autoscaler, &scale).await.expect("scaled");
     env.ends(id, RequestState::RolledBack).await;
     assert_eq!((env.image("checkout").as_str(), env.replicas("checkout")), ("shop/app:1", 5));
+}
+
+#[tokio::test]
+async fn a_change_neither_succeeds_nor_is_undone_if_somebody_scales_the_workload_to_zero() {
+    let env = Environment::new("runner_scaled_to_zero").await;
+    let mut parts = env.parts();
+    parts.stable_for = Duration::from_secs(40);
+    let _runner = parts.runner("w1", Duration::from_secs(5)).await;
+    let deployments: Api<Deployment> = Api::namespaced(env.client().await, NAMESPACE);
+    for (name, line, why) in [
+        ("cart", "scale deploy/cart 3", "scaled the workload to 0 replicas instead of 3"),
+        ("checkout", "set-image deploy/checkout app=shop/app:2", "so no pod runs the change"),
+    ] {
+        env.deployment(name, 2).await;
+        let id = env.ask(line).await;
+        env.until(id, &[RequestState::Verifying]).await;
+        let scale = Patch::Merge(json!({"spec": {"replicas": 0}}));
+        deployments.patch_scale(name, &PatchParams::default(), &scale).await.expect("scaled");
+        let note = env.ends(id, RequestState::Failed).await;
+        assert!(note.contains(why) && note.contains("Not undone"), "{note}");
+        assert_eq!(env.replicas(name), 0);
+    }
+    assert_eq!(env.image("checkout"), "shop/app:2");
 }
 
 #[tokio::test]

@@ -22,8 +22,8 @@ pub struct Guard {
     /// fix.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fix: Option<Access>,
-    /// Extra permissions for earlier changes and fixes. Readers without them see the card without
-    /// these.
+    /// The extra permissions to see earlier changes and fixes on a card. The card omits this
+    /// history for readers who lack them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub past: Vec<Access>,
     /// Readers must be allowed to read the requests and incidents of all clusters.
@@ -61,9 +61,9 @@ impl Guard {
         Guard { everything: true, ..Guard::default() }
     }
 
-    /// Guards a request's plan, votes, result, picture and log entries. A reader must be allowed to
-    /// `describe` every object of the plan, because a runbook's plan can cover several namespaces.
-    /// The requester needs no exception, because making the request needs the same rights.
+    /// Returns the guard for a request's plan, votes, result, picture and log entries. Readers must
+    /// be allowed to `describe` every object of the plan. The requester passes this check, because
+    /// making the request needs the same rights.
     pub fn request(request: &Request) -> Guard {
         let (approvers, votes) = match &request.decision {
             Decision::Needs { quorum, .. } => {
@@ -133,8 +133,8 @@ pub fn requests(cluster: &str) -> Access {
     Access { query: "describe".into(), cluster: cluster.into(), scope: Scope::AllNamespaces }
 }
 
-/// The permission to read a request on the card of an incident. If its plan has objects in several
-/// namespaces, readers need the permission for all namespaces.
+/// Returns the permission to read a request on an incident's card. A request that covers several
+/// namespaces needs the permission for all namespaces.
 pub fn fix(request: &Request) -> Access {
     match Guard::request(request).needs.as_slice() {
         [only] => only.clone(),
@@ -142,8 +142,8 @@ pub fn fix(request: &Request) -> Access {
     }
 }
 
-/// The permission to read why an action has no plan. Runbooks, `drain`, `apply` and Helm can read
-/// other namespaces, and without a plan Petrel does not know which ones.
+/// Returns the permission to read an action's planning errors. Errors of runbooks, `drain`, `apply`
+/// and Helm can concern any namespace, so they need the permission for all namespaces.
 pub fn no_plan(action: &str, target: &Target) -> Access {
     let is_runbook = catalogue::action(action).is_some_and(|action| action.is_runbook());
     match is_runbook || matches!(action, "drain" | "apply") || action.starts_with("helm-") {
@@ -163,7 +163,7 @@ pub fn incident(group: &Group) -> Access {
         Group::Node { .. } => Scope::Cluster,
         Group::Workload { .. } | Group::Name { .. } => Scope::of(group.namespace()),
     };
-    Access { query: "events".into(), cluster: group.cluster().unwrap_or_default().into(), scope }
+    Access::events(group.cluster().unwrap_or_default(), scope)
 }
 
 #[cfg(test)]

@@ -64,8 +64,8 @@ impl App {
         Ok(found)
     }
 
-    /// Whether `who` may see all objects of a cluster. False if that depends on the cluster's own
-    /// rules.
+    /// Whether `who` may see all objects of a cluster. Always false for a cluster with
+    /// impersonation, whose RBAC can hide objects.
     pub fn sees_all(&self, who: &Who, cluster: &str, now: Timestamp) -> bool {
         let access = Access { query: "get".into(), cluster: cluster.into(), scope: Scope::AllNamespaces };
         self.may_query(who, &access, now).is_ok()
@@ -95,8 +95,8 @@ impl App {
         }
     }
 
-    /// Whether the cluster lets `who` read the logs of a namespace. Stored log messages need this
-    /// besides the policy's permission, if the cluster impersonates people.
+    /// Whether the cluster's RBAC lets `who` read the logs of a namespace. Always true for clusters
+    /// without impersonation. Callers must check the policy too.
     pub async fn cluster_shows_logs(&self, who: &Who, cluster: &str, namespace: Option<&str>) -> bool {
         let Ok(cluster) = self.clusters.get(cluster) else { return false };
         match identity::cluster_for(&who.person, &self.policy.current(), &cluster) {

@@ -61,9 +61,9 @@ impl App {
         clusters.iter().all(|cluster| may(cluster.name(), "describe") && may(cluster.name(), "events"))
     }
 
-    /// Whether everybody in a chat room may read a guarded text. A room's readers are the members
-    /// of its groups, or everybody in the policy file if the room has no groups. Always true for
-    /// direct messages, and for the console, which checks each reader.
+    /// Whether everybody in a chat room may read a guarded text. The readers are the members of the
+    /// room's groups, or by default everybody in the policy file. Always true for direct messages
+    /// and the console.
     pub fn room_may_read(&self, place: &Place, guard: &Guard, now: Timestamp) -> bool {
         if guard.is_open() || place.platform() == "console" || is_direct(place) {
             return true;
@@ -73,8 +73,8 @@ impl App {
         !readers.is_empty() && readers.iter().all(|who| self.may_read(who, guard, now))
     }
 
-    /// Removes the parts and buttons of a card that policy refuses `who`. Returns `None` if they
-    /// may not read the card.
+    /// Removes the parts of a card that `who` may not read, and the buttons that they may not
+    /// click. Returns `None` if they may not read the card.
     pub fn card_for(&self, who: &Who, mut card: Card, now: Timestamp) -> Option<Card> {
         let incident = card.incident.take().and_then(|incident| self.card_for(who, *incident, now));
         if !self.may_read(who, &card.guard, now) {
@@ -108,8 +108,8 @@ impl App {
         // Petrel checks commands and links when people use them.
         let Some(action) = ButtonAction::of(button) else { return true };
         match action {
-            // The list of approvers is empty only if a started run asks for approval without naming
-            // any. In that case the requester may answer too.
+            // The requester may not vote, except if a running request asks for approval without
+            // naming approvers.
             ButtonAction::Approve | ButtonAction::Deny | ButtonAction::Skip => {
                 guard.approvers.is_empty() || !is_asker && may_vote()
             }
@@ -118,16 +118,15 @@ impl App {
             }
             ButtonAction::TakeOver | ButtonAction::HandBack => may_act(IncidentAction::Take),
             ButtonAction::Silence => may_act(IncidentAction::Silence),
-            // Always show these buttons. The policy needs a plan to decide, and the plan exists
-            // only after the click.
+            // Always show the buttons "Accept" and "Restore". The policy can decide about them only
+            // with a plan, which Petrel makes after the click.
             ButtonAction::AcceptDrift | ButtonAction::Restore => true,
             ButtonAction::Details => true,
         }
     }
 
-    /// Returns the card as a chat room shows it. If not everybody in the room may read the card,
-    /// returns the attached incident instead. If there is no incident that all may read, keeps only
-    /// the card's title, cluster and link.
+    /// Returns the card as a chat room may see it. If somebody in the room may not read the card,
+    /// falls back to its attached incident, or else to just its title, cluster and link.
     pub fn card_in(&self, place: &Place, card: Card, now: Timestamp) -> Card {
         let mut card = match self.config.room(place) {
             Some(room) => with_allowed_buttons(room, card),
@@ -150,8 +149,8 @@ impl App {
             && self.room_may_read(place, guard, now)
     }
 
-    /// Returns two lists: the clusters that `who` sees in lists and completions, and other clusters
-    /// in which they may read some objects. Petrel hides all remaining clusters from `who`.
+    /// Returns the clusters that `who` may know about, in two groups: those shown in lists and
+    /// completions, and unlisted ones in which `who` may still read some objects.
     pub fn clusters_for(&self, who: &Who, now: Timestamp) -> (Vec<String>, Vec<String>) {
         let shown = |name: &String| self.may_query(who, &guard::cluster(name), now).is_ok();
         let (shown, mut others): (Vec<_>, Vec<_>) = self.clusters.names().into_iter().partition(shown);
@@ -329,8 +328,8 @@ impl<T> Page<T> {
         Page { rows: Vec::new(), older: None, limit: limit as usize, cursor }
     }
 
-    /// Adds the visible rows of a batch that was read with the limit `asked`. Returns whether the
-    /// page is complete.
+    /// Adds the visible rows of a batch to the page, and returns whether the page is complete.
+    /// `asked` is the number of rows that the query asked for.
     fn take(&mut self, batch: Vec<T>, asked: u32, shown: impl Fn(&T) -> bool) -> bool {
         let is_last = batch.len() < asked as usize;
         let read_to = batch.last().map(self.cursor);
@@ -350,6 +349,14 @@ fn is_direct(place: &Place) -> bool {
         ("discord", Some((guild, _))) => guild == crate::config::discord::DIRECT,
         _ => false,
     }
+}
+
+/// Removes the earlier request from the card of `request` in a direct message, unless the request
+/// was made there. [`App::card_in`] hides nothing in direct messages, and an approver who votes in
+/// one may have no permission to read other requests.
+pub fn request_card_in(place: &Place, request: &Request, card: Card) -> Card {
+    let is_foreign = is_direct(place) && request.ask.place.as_ref() != Some(place);
+    if is_foreign { card.without(GuardedPart::Past) } else { card }
 }
 
 /// Whether a room lets people click a button.
@@ -401,7 +408,7 @@ pub fn only_for_you(card: Card) -> Card {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cards::{Code, FIX, LOG_OF, Tone};
+    use crate::cards::{Code, FIX, LOG_OF, PAST, Tone};
 
     #[test]
     fn a_page_collects_visible_rows_from_several_batches() {
@@ -445,6 +452,18 @@ mod tests {
             let labels: Vec<&str> = card.fields.iter().map(|(label, _)| label.as_str()).collect();
             assert_eq!((labels, card.code.is_some()), (shown, has_code), "{allowed}");
             assert!(card.buttons.is_empty(), "readers without the permission see no button about the past");
+        }
+    }
+
+    #[test]
+    fn a_direct_message_names_an_earlier_request_only_to_the_requester() {
+        let mut request = ledger::testing::request("checkout", ledger::testing::needs(2));
+        request.ask.place = Some(Place("slack:T1:DANN".into()));
+        let fields = vec![(PAST[3].to_string(), "x".to_string())];
+        let card = Card { fields, ..Card::titled(Tone::Waiting, "Scale") };
+        for (place, count) in [("slack:T1:DANN", 1), ("slack:T1:C1", 1), ("slack:T1:DBOB", 0)] {
+            let shown = request_card_in(&Place(place.into()), &request, card.clone());
+            assert_eq!(shown.fields.len(), count, "{place}");
         }
     }
 

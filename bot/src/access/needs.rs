@@ -41,7 +41,7 @@ impl App {
         let mut needs = self.incident_needs(who, now).await?;
         for view in self.ledger.undecided().await? {
             let is_own = view.request.ask.person == who.person;
-            // Policy may have changed since the person made the request.
+            // Skip the person's own request if the policy no longer lets them read it.
             if is_own && !self.may_read(who, &Guard::request(&view.request), now) {
                 continue;
             }
@@ -74,7 +74,7 @@ impl App {
         let filter = IncidentFilter { open: true, limit: MAX_ITEMS, ..IncidentFilter::default() };
         let mut needs = Needs::default();
         for (incident, handling) in self.incidents_for(who, filter, now).await? {
-            // A note or a reason shows that the rules were already checked for this incident.
+            // Checking the rules for an incident leaves a note, or a reason why no rule acts.
             let rules_were_checked = handling.note.is_some() || handling.rests.is_some();
             let needs_person = rules_were_checked && is_unattended(&incident, &handling, &silences, now);
             if needs_person && may_take(&incident) {
@@ -91,7 +91,7 @@ impl App {
 fn is_unattended(incident: &Incident, handling: &Handling, silences: &[Silence], now: Timestamp) -> bool {
     incident.active > 0
         && incident.attended_by().is_none()
-        && handling.course.is_none()
+        && handling.execution.is_none()
         && !is_silenced(handling, silences, now)
 }
 

@@ -1,6 +1,7 @@
 //! A platform-neutral chat message. Parts of every text come from people and clusters, so each
 //! interface must escape all of it. The only markup is backticks around commands and names (see
-//! [`pieces`]).
+//! [`pieces`]). Interfaces format them as code only in [`Card::text`], [`Card::footer`] and the
+//! labels of buttons. Remove the backticks of foreign text before you put it there (G12).
 
 use super::visible;
 use crate::access::guard::{Guard, GuardedPart};
@@ -260,8 +261,8 @@ impl Card {
         }
     }
 
-    /// Removes the fields, buttons and log lines of a guarded part. Fields are found by their
-    /// labels. If you rename a label, list the old one here too, because stored cards still use it.
+    /// Removes the fields, buttons and log lines that need an extra permission. Finds fields by
+    /// their labels, so keep the old label here after a rename: stored cards still use it.
     pub fn without(mut self, part: GuardedPart) -> Card {
         let fix = [FIX[0], FIX[1], "Reason"];
         let labels: &[&str] = match part {
@@ -277,8 +278,8 @@ impl Card {
         self
     }
 
-    /// Whether an interface may show the card as one line: nobody needs to act on it, or it has
-    /// only a title and a link.
+    /// Whether an interface may show the card as one line. That is the case if nobody needs to act
+    /// on it, or if it has only a title and a link.
     pub fn is_line(&self) -> bool {
         let has_body = self.text.is_some() || self.status.is_some() || self.footer.is_some();
         let has_parts = !self.fields.is_empty() || !self.steps.is_empty() || !self.buttons.is_empty();
@@ -322,12 +323,12 @@ impl Card {
 /// Labels of the fields that approvers need for their decision.
 pub const POINTS: [&str; 8] =
     ["Impact", "Warning", "Starts", "Why", "Requested by", "Error budget", "On call now", "Can approve"];
-/// Labels of the fields that list changes before an incident, changes since its start, and fixes
-/// that helped in similar incidents.
-pub const PAST: [&str; 3] = ["Changed shortly before", "Changed since", "Helped before"];
+/// Labels of the fields about the past: changes before an incident, changes since its start, fixes
+/// that helped before, and an earlier request that still waits.
+pub const PAST: [&str; 4] = ["Changed shortly before", "Changed since", "Helped before", "Earlier request"];
 /// Label of the field that names the pod of the shown log lines.
 pub const LOG_OF: &str = "Log of";
-/// Labels of the requested fix, and of the reason why no further fix follows.
+/// Labels of two fields: the requested fix, and the reason why Petrel tries no further fix.
 pub const FIX: [&str; 2] = ["Fix", "Why fixes stopped"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -359,7 +360,7 @@ pub fn pieces(text: &str) -> Vec<Piece<'_>> {
     found
 }
 
-/// Replaces backticks with quotation marks, for interfaces that cannot format code.
+/// Replaces backticks with quotation marks, for places that show no code.
 pub fn quoted(text: &str) -> String {
     let drawn = pieces(text).into_iter().map(|piece| match piece {
         Piece::Words(words) => words.to_string(),

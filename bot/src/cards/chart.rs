@@ -150,7 +150,7 @@ impl Chart<'_> {
         for piece in history.split(|(_, value)| value.is_nan()) {
             chart.draw_series(LineSeries::new(piece.iter().copied(), colours.history.stroke_width(2)))?;
         }
-        // Starts at the last point of the history, so that both lines are connected.
+        // Start the forecast line at the last point of the history, so that the two lines connect.
         let last = history.iter().rev().find(|(_, value)| value.is_finite()).copied();
         let expected = last.into_iter().chain(self.forecast.mean.iter().enumerate().map(place));
         chart.draw_series(LineSeries::new(expected, colours.ahead.stroke_width(2)))?;

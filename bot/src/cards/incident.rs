@@ -7,7 +7,7 @@ use crate::{
         card::{Button, Card, FIX, PAST, Tone},
         draw, objective, picture, request,
     },
-    timeline::{self, Moment, TimelineSubject},
+    timeline::{self, TimelineLine, TimelineSubject},
 };
 use actions::{objects::WORKLOADS, policy::Access};
 use heal::react::people::silence_of;
@@ -17,9 +17,9 @@ use ledger::{
     incident::{End, Handling, Incident, Silence},
 };
 
-/// Returns the card of an incident. If a fix is proposed or running, returns the card of that fix
-/// with the incident below it. Returns `None` if the incident does not exist. With `details`,
-/// returns all details at this moment, without buttons.
+/// Returns the card of an incident, or `None` if it does not exist. While a fix is proposed or
+/// running, returns the fix's card with the incident below it. With `details`, returns a full
+/// snapshot without buttons.
 pub async fn incident(
     app: &App,
     id: IncidentId,
@@ -34,7 +34,7 @@ pub async fn incident(
         None => None,
     };
     let (before, since) = timeline::changes_around_incident(&app.ledger, &incident).await?;
-    let has_release = before.iter().any(|moment| moment.is_release);
+    let has_release = before.iter().any(|change| change.is_release);
     let (mut helped, mut needs) = (Vec::new(), Vec::new());
     for fix in app.ledger.helped_before(&incident).await? {
         let last = app.ledger.view(fix.last.0).await?.map(|view| view.request);
@@ -57,7 +57,7 @@ pub async fn incident(
         show_silence(&mut card, id, silence);
     }
     if !details {
-        let [before, since] = [&before, &since].map(|all| all.iter().any(|moment| moment.is_release));
+        let [before, since] = [&before, &since].map(|all| all.iter().any(|change| change.is_release));
         card.buttons.splice(0..0, next_steps(app, &incident, &handling, before && !since));
         let first = helped.first().filter(|_| incident.end.is_none());
         card.buttons
@@ -70,7 +70,7 @@ pub async fn incident(
     }))
 }
 
-/// Returns the last manual change of an incident that has ended without the fix of a rule.
+/// Returns the last manual fix of an incident that has ended, unless a rule healed the incident.
 async fn resolved_by_hand(app: &App, incident: &Incident) -> Result<Option<RequestId>, LedgerError> {
     if matches!(incident.end, None | Some(End::Healed { .. })) {
         return Ok(None);
@@ -96,8 +96,9 @@ fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: 
     let subject = TimelineSubject::of_incident(&incident.group);
     let subject = subject.filter(|subject| app.clusters.get(&subject.cluster).is_ok());
     let is_open = incident.end.is_none();
-    // Without a note, no worker has compared the incident with the rules yet.
-    let has_no_rule = handling.course.is_none() && (handling.note.is_some() || handling.rests.is_some());
+    // Conclude that no rule applies only after a worker has checked the rules and left a note or a
+    // reason.
+    let has_no_rule = handling.execution.is_none() && (handling.note.is_some() || handling.rests.is_some());
     let mut buttons = Vec::new();
     if let Some(TimelineSubject { cluster, namespace: Some(namespace), object: Some((kind, name)) }) =
         &subject
@@ -134,8 +135,8 @@ fn other_object<'a>(incident: &Incident, target: Option<&'a Target>) -> Option<&
     target.filter(|target| own != Some((target.kind.clone(), target.name.clone())))
 }
 
-/// Whether an earlier fix can apply to this incident. A rollback that helped another workload
-/// applies only if a release preceded this incident.
+/// Whether a fix that helped earlier can apply to this incident. A rollback of another workload
+/// applies only if this incident also followed a release.
 fn can_apply(fix: &Helped, other: Option<&Target>, has_release: bool) -> bool {
     fix.action != "rollback" || other.is_none() || has_release
 }
@@ -168,8 +169,8 @@ fn last_fix(helped: &Helped, other: Option<&Target>) -> Button {
     Button { link, part: Some(GuardedPart::Past), ..Button::new("last-fix", &label, "plain") }
 }
 
-/// Puts the incident below the request that may heal it. After the request has ended, returns only
-/// the incident, whose card then shows the result.
+/// Returns the card of a running or proposed fix with its incident attached below. After the fix
+/// has ended, returns only the incident's card, which shows the result.
 fn below(mut incident: Card, request: Card) -> Card {
     // Use `finished`, because the stored state of an expired request can lag behind.
     if request.finished {
@@ -179,36 +180,35 @@ fn below(mut incident: Card, request: Card) -> Card {
     Card { incident: Some(Box::new(incident)), ..request }
 }
 
-/// Adds fields at the beginning of the card: changes before the incident, changes since its start,
-/// and fixes that helped in similar incidents. `helped` pairs each fix with the target of its last
-/// request. `needs` are the permissions to read these requests.
+/// Adds the history to the top of an incident's card: changes before and since its start, and fixes
+/// that helped in similar incidents. `needs` are the permissions to read this history.
 fn with_past(
     mut card: Card,
     incident: &Incident,
-    changes: [&[Moment]; 2],
+    changes: [&[TimelineLine]; 2],
     helped: &[(Helped, Option<Target>)],
     needs: Vec<Access>,
 ) -> Card {
-    let line = |moment: &Moment| {
-        let distance = incident.times.began.duration_since(moment.at).as_secs();
+    let line = |change: &TimelineLine| {
+        let distance = incident.times.began.duration_since(change.at).as_secs();
         let when = if distance < 0 { "later" } else { "earlier" };
-        let by = moment.by.as_ref().map(|by| format!(" (by {by})")).unwrap_or_default();
+        let by = change.by.as_ref().map(|by| format!(" (by {by})")).unwrap_or_default();
         // Omit the progress of a running change, because the card may not be updated when the
         // change ends.
-        let (running, _) = moment.text.rsplit_once(": ").unwrap_or((&moment.text, ""));
-        let text = if moment.tone == Tone::Working && !moment.is_pending { running } else { &moment.text };
+        let (running, _) = change.text.rsplit_once(": ").unwrap_or((&change.text, ""));
+        let text = if change.tone == Tone::Working && !change.is_pending { running } else { &change.text };
         format!("{} {when}: {}{by}", draw::length(distance.abs()), only_new_tag(text))
     };
     let fix = |(Helped { action, helped, tried, last }, target): &(Helped, Option<Target>)| {
         let other = other_object(incident, target.as_ref());
         let other = other.map(|Target { kind, name, .. }| format!(" for {kind} {name}")).unwrap_or_default();
-        format!("{action} ({helped} of {tried} times, last{other} at {})", draw::time(last.1))
+        format!("{action} ({helped} of {tried} times, most recently{other} at {})", draw::time(last.1))
     };
-    let [before, since] = changes.map(|moments| moments.iter().map(line).collect::<Vec<_>>().join("\n"));
+    let [before, since] = changes.map(|list| list.iter().map(line).collect::<Vec<_>>().join("\n"));
     let fixes = helped.iter().map(fix).collect::<Vec<_>>().join("\n");
     let past = PAST.map(String::from).into_iter().zip([before, since, fixes]);
     card.fields.splice(0..0, past.filter(|(_, text)| !text.is_empty()));
-    card.guard.past = changes.into_iter().flatten().flat_map(|moment| moment.guard.needs.clone()).collect();
+    card.guard.past = changes.into_iter().flatten().flat_map(|change| change.guard.needs.clone()).collect();
     if !helped.is_empty() {
         card.guard.past.push(Access { query: "describe".into(), ..guard::incident(&incident.group) });
     }
@@ -263,12 +263,12 @@ mod tests {
         }))
         .unwrap();
         let drained = Access { query: "describe".into(), cluster: "prod".into(), scope: Scope::Cluster };
-        let moment = Moment::new(
+        let change = TimelineLine::new(
             began - SignedDuration::from_secs(600),
             "drain n1: succeeded",
             drained.clone().into(),
         );
-        let moment = Moment { by: Some("ann".into()), ..moment };
+        let change = TimelineLine { by: Some("ann".into()), ..change };
         let last = (RequestId::new(), began - SignedDuration::from_hours(24));
         let helped = Helped { action: "restart".into(), helped: 3, tried: 4, last };
         assert_eq!(last_fix(&helped, None).link, Some(format!("/requests/{}", last.0)));
@@ -276,13 +276,13 @@ mod tests {
         let card =
             Card { fields, guard: Guard::incident(&incident.group), ..Card::titled(Tone::Bad, "Sick") };
         let text = "rollback cart: verifying";
-        let by_hand = Moment::new(began + SignedDuration::from_secs(60), text, drained.into());
-        let by_hand = Moment { by: Some("bob".into()), tone: Tone::Working, ..by_hand };
+        let by_hand = TimelineLine::new(began + SignedDuration::from_secs(60), text, drained.into());
+        let by_hand = TimelineLine { by: Some("bob".into()), tone: Tone::Working, ..by_hand };
         let target = |name: &str| Some(Target::new("prod", Some("shop"), "Deployment", name));
         let elsewhere = Helped { action: "rollback".into(), helped: 1, tried: 1, last };
         let helped = [(helped, target("cart")), (elsewhere, target("web"))];
         let in_ops = Access::describe(&Target::new("prod", Some("ops"), "Deployment", "web"));
-        let card = with_past(card, &incident, [&[moment], &[by_hand]], &helped, vec![in_ops]);
+        let card = with_past(card, &incident, [&[change], &[by_hand]], &helped, vec![in_ops]);
         let fields: Vec<String> =
             card.fields.iter().map(|(label, text)| format!("{label}: {text}")).collect();
         assert_eq!(
@@ -290,8 +290,8 @@ mod tests {
             [
                 "Changed shortly before: 10 min earlier: drain n1: succeeded (by ann)",
                 "Changed since: 60 s later: rollback cart (by bob)",
-                "Helped before: restart (3 of 4 times, last at 2027-01-14 08:00:00 UTC)\n\
-                 rollback (1 of 1 times, last for Deployment web at 2027-01-14 08:00:00 UTC)",
+                "Helped before: restart (3 of 4 times, most recently at 2027-01-14 08:00:00 UTC)\n\
+                 rollback (1 of 1 times, most recently for Deployment web at 2027-01-14 08:00:00 UTC)",
                 "Severity: 4 of 5"
             ]
         );

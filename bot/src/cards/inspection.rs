@@ -55,7 +55,8 @@ pub fn news(cluster: &str, results: &[CheckResult]) -> Option<Card> {
     if all.is_empty() && solved.is_empty() {
         return None;
     }
-    // Do not count older findings: the guard does not cover them (G13).
+    // Count only new and solved findings, because the card's guard does not cover the older ones
+    // (G13).
     let count = |all: &[Open<'_>]| all.iter().map(|(_, objects)| objects.len()).sum::<usize>();
     let counts = format!("{} new, {} solved", count(&all), count(&solved));
     let mut card = card(cluster, results, all, counts);
@@ -76,7 +77,10 @@ fn card(cluster: &str, results: &[CheckResult], all: Vec<Open<'_>>, counts: Stri
     // Keep the numbers out of the title, which rooms show even if they may not read the card (G13).
     let mut text = vec![format!("{counts}.")];
     if all.len() > PROBLEMS {
-        text.push(format!("{} less severe problems are in the console.", all.len() - PROBLEMS));
+        text.push(format!(
+            "The console lists {} more problems, which are less severe.",
+            all.len() - PROBLEMS
+        ));
     }
     let failed = results.iter().filter_map(|one| Some((one, one.error.as_ref()?)));
     text.extend(
@@ -122,10 +126,11 @@ fn places<'a>(
 /// Returns a button with the command that can fix a finding, if the command needs no further input.
 fn fix(cluster: &str, group: &Findings, one: &StoredFinding, at: usize) -> Option<Button> {
     let command = match group.advice.action.as_deref()? {
-        // `drift` shows the difference, with buttons to accept it or to restore the approved
-        // version.
+        // Offer `drift` for an unapproved change. It shows the difference, with buttons to accept
+        // it or to restore the approved version.
         _ if group.advice.name == UNAPPROVED => "drift",
-        // `rightsize` recommends values for `set-resources`.
+        // Offer `rightsize` instead of `set-resources`, which needs values. `rightsize` recommends
+        // them.
         "set-resources" => "rightsize",
         other => other,
     };

@@ -82,7 +82,7 @@ async fn store_as(
             forecast: &plot.forecast,
             capacity: plot.capacity,
             proposal: &plot.proposal,
-            // Chat platforms do not reveal the time zones of their readers.
+            // Use UTC, because chat platforms do not reveal the time zones of their readers.
             zone: &TimeZone::UTC,
         };
         // A chat's theme is unknown. A picture with the light theme is readable in both.

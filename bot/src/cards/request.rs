@@ -2,19 +2,87 @@
 //! list.
 
 use crate::access::needs::wanted_votes;
+use crate::access::{Guard, GuardedPart};
 use crate::app::App;
-use crate::cards::card::{Button, Card};
-use crate::cards::{draw, objective, picture};
+use crate::cards::card::{Button, Card, PAST};
+use crate::cards::{draw, objective, picture, visible::without_markup};
+use actions::policy::Who;
 use jiff::Timestamp;
-use ledger::{RequestState, RequestView};
+use ledger::{LedgerError, Request, RequestFilter, RequestState, RequestView, Target};
 
 /// Maximum number of possible approvers that a card names. If there are more, it names their
 /// groups.
 const MAX_NAMED: usize = 6;
+/// Maximum number of waiting requests to read for one target.
+const MAX_AWAITING: u32 = 20;
 
-/// Returns the card of [`request`] with its picture, if there is one.
+/// Returns the card of [`with_earlier`] with its picture, if there is one.
 pub async fn with_picture(app: &App, view: &RequestView, now: Timestamp) -> Card {
-    Card { picture: picture::of_request(app, &view.request).await, ..request(app, view, now) }
+    Card { picture: picture::of_request(app, &view.request).await, ..with_earlier(app, view, now).await }
+}
+
+/// Draws the card of a request like [`request`]. While the request waits for approval, also names
+/// an earlier waiting request for the same target, to readers who may see it (G13).
+pub async fn with_earlier(app: &App, view: &RequestView, now: Timestamp) -> Card {
+    let mut card = request(app, view, now);
+    if view.request.state == RequestState::Awaiting
+        && !card.finished
+        && let Err(error) = add_earlier(app, &view.request, &mut card, now).await
+    {
+        tracing::warn!(%error, "could not read the earlier requests for a card");
+    }
+    card
+}
+
+async fn add_earlier(app: &App, own: &Request, card: &mut Card, now: Timestamp) -> Result<(), LedgerError> {
+    let filter = RequestFilter { before: Some(own.created_at), ..awaiting(&own.plan.target) };
+    // The requester's direct messages and the API hide no part of the card, so name only what the
+    // requester may read.
+    let is_readable =
+        |other: &Request| Guard::request(other).needs.iter().all(|access| card.guard.needs.contains(access));
+    let mut others = app.ledger.requests(&filter).await?;
+    others.retain(|other| is_in_time(other, now) && is_readable(other));
+    let Some(other) = others.first() else { return Ok(()) };
+    let Some(who) = app.gate.who(&own.ask.actor).await? else { return Ok(()) };
+    card.fields.insert(0, earlier_field(app, other, &who).await?);
+    card.buttons.push(Button { part: Some(GuardedPart::Past), ..earlier_button(other) });
+    card.guard.past = Guard::request(other).needs;
+    Ok(())
+}
+
+/// Selects the requests for a target that wait for approval. Check them with [`is_in_time`].
+pub fn awaiting(target: &Target) -> RequestFilter {
+    RequestFilter {
+        states: vec![RequestState::Awaiting],
+        targets: vec![target.key()],
+        limit: MAX_AWAITING,
+        ..RequestFilter::default()
+    }
+}
+
+/// Returns false if a waiting request has expired, even if its stored state is still open.
+pub fn is_in_time(request: &Request, now: Timestamp) -> bool {
+    request.expires_at.is_some_and(|at| at > now)
+}
+
+/// Returns a field that tells `who` that another request was already waiting for approval. The text
+/// uses the past tense, because chats do not update the card when that request ends.
+pub async fn earlier_field(app: &App, other: &Request, who: &Who) -> Result<(String, String), LedgerError> {
+    let by = if other.ask.actor.is_alert() { "Petrel" } else { other.ask.person.0.as_str() };
+    let mut text = format!(
+        "Request {} by {by} was already waiting for approval: {}.",
+        other.id.short(),
+        without_markup(&draw::title(other))
+    );
+    if app.gate.may_approve(who, other).await? {
+        text = format!("{text} {} can approve that request instead.", who.person);
+    }
+    Ok((PAST[3].into(), text))
+}
+
+pub fn earlier_button(other: &Request) -> Button {
+    let link = Some(format!("/requests/{}", other.id));
+    Button { link, ..Button::new("earlier", "Show earlier request", "plain") }
 }
 
 pub fn request(app: &App, view: &RequestView, now: Timestamp) -> Card {

@@ -12,7 +12,12 @@ pub fn line(text: &str) -> Cow<'_, str> {
 /// Removes the markup of a card's text: backticks and line breaks. Use it for text from alerts,
 /// clusters and other people, which could otherwise look like a command that Petrel suggests.
 pub fn without_markup(text: &str) -> String {
-    text.lines().collect::<Vec<_>>().join(" ").replace('`', "'")
+    without_backticks(&text.lines().collect::<Vec<_>>().join(" "))
+}
+
+/// Like [`without_markup`], but keeps line breaks.
+pub fn without_backticks(text: &str) -> String {
+    text.replace('`', "'")
 }
 
 /// Cleans preformatted text. Keeps line breaks and tabs, and removes a carriage return before a

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 /// response.
 const RETRY_WITHIN: Duration = Duration::from_secs(5);
 
-pub(super) const NO_TOKEN: &str = "Type `petrel login`. Scripts set PETREL_TOKEN to the token of an [[api.token]] in \
+pub(super) const NO_TOKEN: &str = "You are not signed in. Type `petrel login`.\nScripts set PETREL_TOKEN to the token of an [[api.token]] in \
                                    petrel.toml, whose identity api:NAME must be in the policy file, such as:\n\n  \
                                    export PETREL_TOKEN=$(cat ci.token)";
 

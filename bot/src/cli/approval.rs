@@ -84,13 +84,15 @@ impl GateArgs {
         let body = self.body()?;
         let key = ledger::RequestId::new().to_string();
         let mut approval = accepted(api.post("/approvals", &key, &body).await?)?;
-        let id = approval["id"].as_str().context("the answer has no id")?.to_string();
+        let id = approval["id"].as_str().context("Petrel's response has no approval id")?.to_string();
         eprintln!("waiting for an approval: {}", approval["url"].as_str().unwrap_or_default());
         let mut failures = 0;
         while approval["state"] == "waiting" {
             match api.get(&format!("/approvals/{id}?wait=50")).await {
                 Ok(answer) if !is_temporary(answer.0) => (approval, failures) = (accepted(answer)?, 0),
-                Ok((status, _)) if failures == MAX_FAILURES => bail!("Petrel keeps answering {status}"),
+                Ok((status, _)) if failures == MAX_FAILURES => {
+                    bail!("gave up waiting: Petrel keeps answering {status}; see its log")
+                }
                 Err(error) if failures == MAX_FAILURES => return Err(error),
                 _ => {
                     failures += 1;
@@ -124,7 +126,9 @@ impl ApprovalCommand {
             ApprovalCommand::Verify(verify) => verify,
             ApprovalCommand::Key(configured) => {
                 let config = configured.load_offline()?;
-                let audit = config.audit.context("the configuration has no [audit]")?;
+                let audit = config.audit.context(
+                    "the configuration has no [audit]; add it with checkpoint_dir and signing_key_file",
+                )?;
                 let key = checkpoint::signing_key(&audit.signing_key_file)?;
                 print(&format!("{}\n", checkpoint::public_key(&key)))?;
                 return Ok(ExitCode::SUCCESS);

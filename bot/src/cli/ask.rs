@@ -52,8 +52,8 @@ impl AskArgs {
         Ok(code)
     }
 
-    /// Accepts `--wait` and `--json` after a command that is given as one argument. If the command
-    /// is given as several arguments, leaves these options alone, because they may be part of it.
+    /// Accepts `--wait` and `--json` after a quoted command. After an unquoted command, these
+    /// options count as part of the command.
     fn take_late_options(&mut self) -> Result<()> {
         let [line, rest @ ..] = self.command.as_slice() else { return Ok(()) };
         if !rest.iter().all(|word| is_switch(word)) {
@@ -94,7 +94,7 @@ impl CallArgs {
             self.show(&answer, &answer["card"])?;
             return Ok(ExitCode::SUCCESS);
         }
-        let id = answer["request"]["id"].as_str().context("the answer has no request id")?.to_string();
+        let id = answer["request"]["id"].as_str().context("Petrel's response has no request id")?.to_string();
         if self.wait && answer["request"]["done"] == false {
             eprintln!(
                 "Request {id} continues if you stop waiting. To wait again, put --key {key} before the command."
@@ -103,7 +103,7 @@ impl CallArgs {
         let mut shown = String::new();
         while self.wait && answer["request"]["done"] == false {
             let card: Card = serde_json::from_value(answer["request"]["card"].clone())
-                .context("the answer has no card")?;
+                .context("Petrel's response does not describe the request")?;
             let line = progress(&card);
             if line != shown && !self.json {
                 eprintln!("{line}");
@@ -125,7 +125,8 @@ impl CallArgs {
         if self.json {
             return print(&format!("{answer:#}\n"));
         }
-        let card: Card = serde_json::from_value(card.clone()).context("the answer has no card")?;
+        let card: Card = serde_json::from_value(card.clone())
+            .context("Petrel's response does not describe the request")?;
         print(&draw::text(&card, |path| format!("{}{path}", self.url.trim_end_matches('/'))))
     }
 }

@@ -104,7 +104,7 @@ fn report(found: &AuditResult, checkpoints: &[Checkpoint], keyed: bool) {
     println!("{} entries, sealed to position {}, head {}", found.entries, found.seq, found.head);
     match (checkpoints.len(), keyed) {
         (0, _) => println!(
-            "compared with no checkpoint, so missing newest entries or a replaced log would not be noticed"
+            "there is no checkpoint to compare with, so this check cannot detect a truncated or replaced log"
         ),
         (n, true) => println!("compared with {}; their signatures were checked", count(n, "checkpoint")),
         (n, false) => {
@@ -123,7 +123,7 @@ fn report(found: &AuditResult, checkpoints: &[Checkpoint], keyed: bool) {
     }
     if found.old_unsigned > 0 {
         println!(
-            "requests that may be older than signed steps and successes, and have unsigned ones: {}",
+            "old requests with unsigned steps or results (earlier versions of Petrel did not sign them): {}",
             found.old_unsigned
         );
     }
@@ -162,7 +162,7 @@ fn describe(fault: &Fault) -> String {
         Fault::Missing { from, to } if from == to => format!("the entry at position {from} is missing"),
         Fault::Missing { from, to } => format!("the entries at positions {from} to {to} are missing"),
         Fault::Broken { seq } => {
-            format!("the entry at position {seq} does not follow from the one before it")
+            format!("the hash chain is broken between position {seq} and the entry before it")
         }
         Fault::CutTail { ends, signed } => format!(
             "the newest entries are missing: the log ends at position {ends}, but Petrel signed position {signed}"
@@ -227,7 +227,7 @@ async fn sign(configured: &Configured) -> Result<ExitCode> {
 mod tests {
     use super::*;
     use ledger::private::{TEST_KEY, test_database};
-    use ledger::{EntryFilter, Related, testing};
+    use ledger::{EntryFilter, RequestOrigin, testing};
 
     #[tokio::test]
     async fn after_new_keys_the_audit_log_and_its_old_checkpoints_are_still_valid() {
@@ -254,7 +254,7 @@ mod tests {
             let config = configured().load_offline().unwrap();
             let ledger = database::open_once(&config.database).await.unwrap().ledger;
             let request = testing::request(name, testing::allow());
-            ledger.submit(&request, &testing::plan(name), &[], &Related::Nothing).await.unwrap();
+            ledger.submit(&request, &testing::plan(name), &[], &RequestOrigin::Other).await.unwrap();
             ledger.seal().await.unwrap();
             sign(&configured()).await.unwrap();
             let kind = Some("checkpoint.key".to_string());

@@ -259,10 +259,10 @@ impl ConfigLocation {
 
 fn reachable(name: &str, kubeconfig: &Path, context: Option<&str>) -> Result<ClusterConfig> {
     let config = json!({"name": name, "kubeconfig": kubeconfig, "context": context});
-    serde_json::from_value(config).context("cannot use these settings of the cluster")
+    serde_json::from_value(config).context("the cluster's name, kubeconfig or context is not valid")
 }
 
-/// Returns the chart's name for its objects, like `petrel.name` in
+/// Returns the name that the Helm chart gives its objects, like `petrel.name` in
 /// `deploy/chart/templates/_helpers.tpl`.
 fn objects_of(release: &str) -> String {
     let cut = |longest| {
@@ -323,7 +323,11 @@ async fn report_rights(name: &str, credentials: &str) -> Result<()> {
     let missing = NeededRights::by_all().missing(&cluster).await;
     let _ = fs::remove_file(&file);
     for MissingRights { commands, rights } in missing.context("cannot sign in with the new account")? {
-        println!("not allowed to {}, so these do not work: {}", rights.join(", "), commands.join(", "));
+        println!(
+            "the new account may not {}, so these commands do not work: {}",
+            rights.join(", "),
+            commands.join(", ")
+        );
     }
     Ok(())
 }

@@ -59,8 +59,8 @@ const POLL: Duration = Duration::from_secs(1);
 const LONGEST_OUTAGE: Duration = Duration::from_secs(5 * 60);
 /// Extra waiting time for the approval, the verification, and removing the fault.
 const BESIDES: Duration = Duration::from_secs(30 * 60);
-/// Limits the healing time to that of the previous drill, multiplied by the first value, plus the
-/// second value in seconds.
+/// A factor and a margin in seconds. A drill fails if healing takes longer than
+/// `previous time * factor + margin`.
 const SLOWER: (f64, f64) = (2.0, 10.0);
 
 impl DrillCommand {
@@ -74,28 +74,28 @@ impl DrillCommand {
             toml::from_str(&text).with_context(|| format!("cannot read {}", file.display()))?;
         for entry in &plan.drills {
             let known = Seconds::default().all().map(|(name, _)| name);
-            if let Some(wrong) = entry.within.keys().find(|name| !known.contains(&name.as_str())) {
-                bail!("{}: there is no `within.{wrong}`; use {}", file.display(), known.join(", "));
+            if let Some(unknown) = entry.within.keys().find(|name| !known.contains(&name.as_str())) {
+                bail!("{}: there is no `within.{unknown}`; use {}", file.display(), known.join(", "));
             }
         }
         let api = PetrelClient::new(&url)?;
         let mut failed = 0;
         for entry in &plan.drills {
             let name = format!("{} {}", entry.fault, entry.target);
-            let wrong = match run(&api, &plan, entry).await {
+            let failures = match run(&api, &plan, entry).await {
                 Ok(report) => {
                     print(&format!("{name}: {}\n", report.sentence()))?;
-                    wrong(&report, &entry.within)
+                    find_failures(&report, &entry.within)
                 }
                 Err(error) => vec![explain(&error)],
             };
-            for why in &wrong {
+            for why in &failures {
                 print(&format!("  not as expected: {why}\n"))?;
             }
-            failed += usize::from(!wrong.is_empty());
+            failed += usize::from(!failures.is_empty());
         }
         let all = plan.drills.len();
-        print(&format!("{} of {all} drills as expected\n", all - failed))?;
+        print(&format!("{} of {all} drills went as expected\n", all - failed))?;
         Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 }
@@ -117,7 +117,7 @@ async fn run(api: &PetrelClient, plan: &SuiteFile, entry: &SuiteDrill) -> Result
     let key = ledger::RequestId::new().to_string();
     let body = json!({"words": words, "why": "a suite of drills"});
     let answer = accepted(api.ask(&key, &body).await?)?;
-    let id = answer["request"]["id"].as_str().context("the answer has no request id")?;
+    let id = answer["request"]["id"].as_str().context("Petrel's response has no request id")?;
     wait_for_report(api, id).await
 }
 
@@ -136,7 +136,8 @@ async fn wait_for_report(api: &PetrelClient, id: &str) -> Result<DrillReport> {
                 return Ok(report);
             }
         } else {
-            // The fault may not be in place yet, or the request was refused or denied.
+            // The drill has no report yet. Either it is still starting, or its request has ended
+            // before the drill began.
             let request = timeout(LONGEST_OUTAGE, api.request(id)).await.ok().with_context(outage)??;
             if request["done"] == true {
                 let (state, note) = (request["state"].as_str(), request["note"].as_str());
@@ -151,31 +152,30 @@ async fn wait_for_report(api: &PetrelClient, id: &str) -> Result<DrillReport> {
 }
 
 /// Lists the differences between a report and the expectations.
-fn wrong(report: &DrillReport, within: &BTreeMap<String, SignedDuration>) -> Vec<String> {
-    let mut wrong = Vec::new();
+fn find_failures(report: &DrillReport, within: &BTreeMap<String, SignedDuration>) -> Vec<String> {
+    let mut failures = Vec::new();
     for (name, took) in report.seconds.all() {
         let Some(most) = within.get(name).map(SignedDuration::as_secs_f64) else { continue };
         match took {
-            None => wrong.push(format!("the drill never reached the step '{name}'")),
-            Some(took) if took > most => {
-                wrong.push(format!("{name} after {took:.1} s, not within {most:.0} s"))
-            }
+            None => failures.push(format!("the drill never reached the step '{name}'")),
+            Some(took) if took > most => failures
+                .push(format!("the step '{name}' came after {took:.1} s, but the limit is {most:.0} s")),
             Some(_) => {}
         }
     }
     if let Some(before) = report.healed_before {
         match report.seconds.healed.filter(|_| report.outcome == DrillOutcome::Healed) {
-            None => wrong.push(format!("not healed; last time healing took {before:.1} s")),
+            None => failures.push(format!("not healed; last time healing took {before:.1} s")),
             Some(took) if took > before * SLOWER.0 + SLOWER.1 => {
-                wrong.push(format!("healed after {took:.1} s; last time it took {before:.1} s"));
+                failures.push(format!("healed after {took:.1} s; last time it took {before:.1} s"));
             }
             Some(_) => {}
         }
     }
     if matches!(report.outcome, DrillOutcome::Failed | DrillOutcome::CalledOff) {
-        wrong.push(report.sentence());
+        failures.push(report.sentence());
     }
-    wrong
+    failures
 }
 
 #[cfg(test)]
@@ -219,22 +219,25 @@ mod tests {
     fn steps_that_are_late_missing_or_slower_than_before_are_reported() {
         let within = BTreeMap::from([("detected".to_string(), SignedDuration::from_secs(5))]);
         let healed = |took, before| report(DrillOutcome::Healed, Some(took), before);
-        assert_eq!(wrong(&healed(20.0, None), &within), [""; 0]);
-        assert_eq!(wrong(&healed(20.0, Some(6.0)), &within), [""; 0], "not that much slower");
+        assert_eq!(find_failures(&healed(20.0, None), &within), [""; 0]);
+        assert_eq!(find_failures(&healed(20.0, Some(6.0)), &within), [""; 0], "not that much slower");
         assert_eq!(
-            wrong(&healed(23.0, Some(6.0)), &within),
+            find_failures(&healed(23.0, Some(6.0)), &within),
             ["healed after 23.0 s; last time it took 6.0 s"]
         );
         let lost = report(DrillOutcome::GivenBack, None, Some(6.0));
-        assert_eq!(wrong(&lost, &within), ["not healed; last time healing took 6.0 s"]);
+        assert_eq!(find_failures(&lost, &within), ["not healed; last time healing took 6.0 s"]);
         let strict = BTreeMap::from([
             ("detected".to_string(), SignedDuration::from_secs(3)),
             ("proposed".to_string(), SignedDuration::from_secs(9)),
         ]);
         assert_eq!(
-            wrong(&healed(20.0, None), &strict),
-            ["detected after 4.0 s, not within 3 s", "the drill never reached the step 'proposed'"]
+            find_failures(&healed(20.0, None), &strict),
+            [
+                "the step 'detected' came after 4.0 s, but the limit is 3 s",
+                "the drill never reached the step 'proposed'"
+            ]
         );
-        assert!(!wrong(&report(DrillOutcome::CalledOff, None, None), &BTreeMap::new()).is_empty());
+        assert!(!find_failures(&report(DrillOutcome::CalledOff, None, None), &BTreeMap::new()).is_empty());
     }
 }

@@ -116,8 +116,8 @@ enum Docs {
 }
 
 pub fn main() -> ExitCode {
-    // Set this before the first connection. The binary contains two TLS providers, so rustls cannot
-    // choose one itself.
+    // Choose the TLS provider before the first connection. The binary contains two providers, so
+    // rustls cannot choose one itself.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let petrel = Petrel::try_parse().unwrap_or_else(|error| with_tip(error).exit());
     let outcome = match petrel.command {
@@ -158,7 +158,7 @@ fn start(command: Command) -> Result<ExitCode> {
     outcome
 }
 
-/// Turns off entries of libraries that would flood the log in an outage.
+/// Turns off log messages of libraries that would flood the log in an outage.
 fn without_noise(filter: EnvFilter) -> EnvFilter {
     // Turn off kube's errors for failed calls and watches. Petrel logs these errors itself, with
     // the cluster's name.
@@ -178,8 +178,8 @@ fn log(filter: &str, traces: Option<&Traces>) {
 async fn serve(config: Config) -> Result<ExitCode> {
     let endpoint = config.telemetry.endpoint.as_deref();
     let traces = endpoint.map(|endpoint| Traces::start(endpoint, process_name())).transpose()?;
-    // Turn off errors that kube and sqlx also return, because Petrel logs them with more context.
-    // Turn off rmcp's entry for every call.
+    // Silence the errors that kube and sqlx both log and return, because Petrel logs them with more
+    // context. Also silence rmcp's log entry for every call.
     log("info,kube_client=off,sqlx=warn,rmcp=warn", traces.as_ref());
     let served = serve::serve(config).await;
     if let Some(traces) = traces {

@@ -27,10 +27,11 @@ pub struct OperationsArgs {
 impl OperationsArgs {
     pub fn run(self) -> Result<()> {
         let config = self.configured.load()?;
-        let operations = config.operations.context("the configuration has no [operations]")?;
+        let operations =
+            config.operations.context("petrel.toml has no [operations]; add this section first")?;
         ensure!(
             operations.clusters.contains(&self.cluster),
-            "{} is not in [operations] clusters",
+            "{} is not in [operations] clusters; add it there in petrel.toml",
             self.cluster
         );
         // Load the runbooks, because the schema contains their parameters.

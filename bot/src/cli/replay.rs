@@ -120,8 +120,8 @@ impl Replay {
     }
 }
 
-/// Whether two reactions have the same rule and action. Compares only the rules if the past
-/// reaction made no request.
+/// Whether the past and the replayed reaction to an incident have the same rule and action. If the
+/// past reaction made no request, compares only the rules.
 fn is_same(then: &Option<ReplayedReaction>, now: &Option<ReplayedReaction>) -> bool {
     match (then, now) {
         (None, None) => true,
@@ -146,11 +146,11 @@ fn ended(incident: &Incident) -> &'static str {
 async fn then(ledger: &Ledger, incident: &Incident, handling: &Handling) -> Result<Option<ReplayedReaction>> {
     let Some(first) = incident.healings.first() else {
         // A rule that only notifies people makes no request, so the incident stores no fix.
-        let course = handling.course.as_ref();
-        return Ok(course.map(|course| ReplayedReaction {
-            rule: course.rule.clone(),
+        let execution = handling.execution.as_ref();
+        return Ok(execution.map(|execution| ReplayedReaction {
+            rule: execution.rule.clone(),
             action: None,
-            text: format!("\"{}\"", course.rule),
+            text: format!("\"{}\"", execution.rule),
         }));
     };
     let view = ledger.view(first.request).await?;
@@ -159,8 +159,8 @@ async fn then(ledger: &Ledger, incident: &Incident, handling: &Handling) -> Resu
     Ok(Some(ReplayedReaction { rule: first.rule.clone(), action, text }))
 }
 
-/// Returns the reaction of the given rules, or the reason why none applies. Adds the reaction to
-/// `attempts`.
+/// Returns how the given rules would react to an incident, or the reason why none applies. Records
+/// the reaction in `attempts`.
 async fn now(
     clusters: &Clusters,
     rules: &Rules,
@@ -182,7 +182,7 @@ async fn now(
         match &judgement.verdict {
             RuleVerdict::Not => {
                 let miss = judgement.looks.iter().find(|look| look.outcome == Truth::No);
-                why = miss.map_or(why, |look| format!("no rule: {} is false", look.text));
+                why = miss.map_or(why, |look| format!("no rule applies: {} is false", look.text));
             }
             RuleVerdict::Stuck(stuck) => {
                 return (None, format!("\"{}\" cannot continue: {stuck}", rule.title));
@@ -223,17 +223,18 @@ fn action(steps: &[Proposed]) -> String {
     }
 }
 
-/// Answers a condition for a time in the past. Only Prometheus keeps history; outputs of commands,
-/// logs and states of objects are not stored.
+/// Evaluates a rule's condition for a time in the past. This works only for PromQL conditions,
+/// because past logs, command outputs and object states are not stored.
 async fn answer(clusters: &Clusters, condition: &Condition, event: &Event, at: Timestamp) -> ConditionResult {
     match condition {
         Condition::Promql { query, lasting, .. } => {
             let lasting = lasting.as_ref().map(|length| length.value);
             condition.answer(&condition::promql(clusters, &query.value, lasting, event, at).await)
         }
-        Condition::Exec { .. } | Condition::Log { .. } | Condition::Status { .. } => {
-            ConditionResult { outcome: Truth::Unknown, why: "the past value is unknown".into() }
-        }
+        Condition::Exec { .. } | Condition::Log { .. } | Condition::Status { .. } => ConditionResult {
+            outcome: Truth::Unknown,
+            why: "a replay cannot evaluate this condition for a past time".into(),
+        },
     }
 }
 

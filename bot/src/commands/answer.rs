@@ -16,15 +16,15 @@ use super::{
 use crate::{
     access::{Guard, guard},
     app::App,
-    cards::{Button, Card, Tone, draw, picture},
+    cards::{Button, Card, Tone, draw, picture, request},
 };
 use actions::{
-    catalogue::means_not_found, cluster::ClusterError, gate::Submitted, identity, policy::Access,
-    query::QueryError, secret::hide_typed, trace,
+    cluster::ClusterError, gate::Submitted, identity, policy::Access, query::QueryError, secret::hide_typed,
+    trace,
 };
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use ledger::{Actor, LedgerError, Place, Related, RequestId, RunChoice, Target, Verdict};
+use ledger::{Actor, Ask, LedgerError, Place, Request, RequestId, RequestOrigin, RunChoice, Target, Verdict};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use tracing::{Instrument, debug_span};
@@ -32,8 +32,8 @@ use tracing::{Instrument, debug_span};
 /// Maximum duration of a query. After this time, the answer reports the timeout.
 const QUERY_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Parses and executes a command. A new request gets the given `id`, which is also the id of the
-/// trace. Boxed, because the future of all commands is large.
+/// Parses and executes a command. `id` becomes the id of the trace and of a new request. The future
+/// is boxed, because it is large.
 pub fn answer_line<'a>(
     app: &'a App,
     id: RequestId,
@@ -89,7 +89,7 @@ async fn answer(
     now: Timestamp,
 ) -> Result<Reply, LedgerError> {
     let text = command_in(text, place);
-    people::spoil_codes(app, actor, attached(text).0, now).await?;
+    people::invalidate_codes(app, actor, attached(text).0, now).await?;
     let code = people::typed_code(text);
     if let Some(code) = code
         && app.gate.who(actor).await?.is_none()
@@ -214,9 +214,9 @@ async fn submit_change(
     if let Err(why) = app.config.callbacks.check(&ask) {
         return Ok(Reply::private_error(Card::titled(Tone::Bad, why)));
     }
-    let submitted = app.gate.submit(ask, &Related::Line(id), caller.now).await?;
-    // The gate refuses a missing reason before it checks that the target exists. If the target's
-    // name is wrong too, report the name first.
+    let submitted = app.gate.submit(ask.clone(), &RequestOrigin::Command(id), caller.now).await?;
+    // The gate has reported a missing `--why` without checking that the target exists. If the
+    // target is missing too, report that first.
     if matches!(&submitted, Submitted::Refused(refusal) if refusal.needs_why())
         && !has_file
         && !has_secret
@@ -229,28 +229,16 @@ async fn submit_change(
         let suggested = suggest(app, &caller.who, &canonical, &card, caller.now).await;
         return Ok(Reply::private_error(with_reasons(app, caller, suggested.unwrap_or(card))));
     }
+    // Suggest other targets only after "not found", and not after errors such as a timeout.
+    let is_not_found = matches!(submitted, Submitted::NotFound(_));
     match submitted {
         Submitted::Request { request, .. } if request.ask.key == caller.key => Ok(Reply::Request(request)),
-        Submitted::Request { request, .. } => {
-            let id = request.id.short();
-            let can_approve = app.gate.may_approve(&caller.who, &request).await?;
-            let next = if can_approve { "you can approve it" } else { "is waiting for approval" };
-            Ok(Reply::private(Card {
-                text: Some(format!("Request {id} makes the same change, and {next}.")),
-                buttons: vec![Button {
-                    link: Some(format!("/requests/{}", request.id)),
-                    ..Button::new("open", "Show request", "primary")
-                }],
-                ..Card::titled(Tone::Waiting, "This is already requested")
-            }))
-        }
-        Submitted::NoPlan(why) | Submitted::Nothing(why) => {
-            // After other errors, such as a timeout, the target may be right.
-            let is_not_found = means_not_found(&why);
+        Submitted::Request { request, .. } => already_requested(app, caller, &request).await,
+        Submitted::NotFound(why) | Submitted::NoPlan(why) | Submitted::NoChange(why) => {
             let mut card = no_plan(app, &target, &canonical, why);
-            // In a room, reply privately if the guard would hide the error from the caller. Without
-            // a room, only the caller gets the reply, so keep it a public error: the API maps
-            // public errors to status 422, and private ones to 400.
+            // Reply privately in a room if the caller may not read the error under the card's
+            // guard. API calls always get a public error, which has the HTTP status 422 instead of
+            // 400.
             let is_hidden = caller.place.is_some() && app.may_query(&caller.who, &needs, caller.now).is_err();
             let reply: fn(Card) -> Reply = if is_hidden {
                 Reply::private_error
@@ -258,7 +246,8 @@ async fn submit_change(
                 card.guard = Guard::all([card.guard, needs.into()]);
                 Reply::public_error
             };
-            // The console shows this error next to the file.
+            // Reply privately to a command with a file. The console then shows the error next to
+            // the file.
             if has_file {
                 return Ok(Reply::private_error(card));
             }
@@ -271,14 +260,56 @@ async fn submit_change(
         }
         // In a chat, offer a button that asks for the missing reason.
         Submitted::Refused(refusal) if refusal.needs_why() && caller.place.is_some() && !has_file => {
-            Ok(Reply::private_error(Card {
-                text: Some(format!("`{canonical}`\nNothing was requested yet.")),
-                buttons: vec![send_instead(text.into(), true)],
-                ..Card::titled(Tone::Bad, "Needs a reason")
-            }))
+            ask_for_reason(app, caller, &ask, &canonical, text).await
         }
         Submitted::Refused(refusal) => Ok(Reply::Refused(refusal)),
     }
+}
+
+/// Answers a command whose change the request `same` already asks for.
+async fn already_requested(app: &App, caller: &Caller, same: &Request) -> Result<Reply, LedgerError> {
+    let can_approve = app.gate.may_approve(&caller.who, same).await?;
+    let next = if can_approve { "you can approve it" } else { "is waiting for approval" };
+    Ok(Reply::private(Card {
+        text: Some(format!("Request {} makes the same change, and {next}.", same.id.short())),
+        buttons: vec![Button {
+            link: Some(format!("/requests/{}", same.id)),
+            ..Button::new("open", "Show request", "primary")
+        }],
+        ..Card::titled(Tone::Waiting, "This is already requested")
+    }))
+}
+
+/// Asks for the missing `--why` of a command, and names any request that already waits for the same
+/// target. If that request makes the same change, asks for no reason.
+async fn ask_for_reason(
+    app: &App,
+    caller: &Caller,
+    ask: &Ask,
+    canonical: &str,
+    typed: &str,
+) -> Result<Reply, LedgerError> {
+    let filter = request::awaiting(&actions::cluster::exact(ask.target.clone()));
+    let mut others = app.requests_for(&caller.who, filter, caller.now).await?.rows;
+    others.retain(|other| request::is_in_time(other, caller.now));
+    let is_same = |other: &&Request| {
+        let other = &other.ask;
+        (&other.action, &other.parameters, other.not_before, other.break_glass, other.dry_run)
+            == (&ask.action, &ask.parameters, ask.not_before, ask.break_glass, ask.dry_run)
+    };
+    if let Some(same) = others.iter().find(is_same) {
+        return already_requested(app, caller, same).await;
+    }
+    let mut card = Card {
+        text: Some(format!("`{canonical}`\nNothing was requested yet.")),
+        buttons: vec![send_instead(typed.into(), true)],
+        ..Card::titled(Tone::Bad, "Needs a reason")
+    };
+    if let Some(other) = others.first() {
+        card.fields.push(request::earlier_field(app, other, &caller.who).await?);
+        card.buttons.push(request::earlier_button(other));
+    }
+    Ok(Reply::private_error(card))
 }
 
 /// Returns the card that says why the command `line` has no plan.
@@ -314,7 +345,7 @@ async fn query(app: &App, caller: &Caller, line: QueryLine) -> Result<Reply, Led
     let reply = match tokio::time::timeout(QUERY_DEADLINE, answer).await {
         Ok(Ok(mut answer)) => {
             if answer.events.is_some() {
-                let access = Access { query: "events".into(), ..access };
+                let access = Access::events(&access.cluster, access.scope);
                 match app.may_query(&caller.who, &access, caller.now) {
                     Ok(()) => guard.needs.push(access),
                     Err(_) => answer.events = None,
@@ -356,7 +387,7 @@ async fn query(app: &App, caller: &Caller, line: QueryLine) -> Result<Reply, Led
             guard,
             cluster: Some(badge),
             text: Some(
-                "Ask for less, such as one namespace or name, or check the cluster with `clusters`.".into(),
+                "Narrow the query to one namespace or name, or check the cluster with `clusters`.".into(),
             ),
             footer: Some(canonical.clone()),
             ..Card::titled(

@@ -37,7 +37,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     }))
 }
 
-fn wrong(title: String, text: String) -> Stop {
+fn error_reply(title: String, text: String) -> Stop {
     Stop::Reply(Reply::private_error(Card { text: Some(text), ..Card::titled(Tone::Bad, title) }))
 }
 
@@ -53,14 +53,14 @@ pub async fn maintenance(app: &App, caller: &Caller, line: &OwnLine) -> CommandR
     let known = app.clusters_for(&caller.who, caller.now).0;
     if !known.contains(&cluster) {
         let title = format!("There is no cluster '{cluster}'");
-        return Err(wrong(title, format!("You can see: {}", known.join(", "))));
+        return Err(error_reply(title, format!("You can see: {}", known.join(", "))));
     }
     let policy = app.policy.current();
     if policy.is_machine(&caller.who.person) {
         return Err(Refusal::Policy { reason: "Only a person can do that.".into() }.into());
     }
     let scope = Scope::of(namespace.as_deref());
-    let access = Access { query: "events".into(), cluster: cluster.clone(), scope };
+    let access = Access::events(&cluster, scope);
     let labels = app.labels(&cluster);
     policy.may_act_on_incident(IncidentAction::Silence, &caller.who, &access, &labels, caller.now)?;
 
@@ -79,7 +79,7 @@ pub async fn maintenance(app: &App, caller: &Caller, line: &OwnLine) -> CommandR
     let from = planned.transpose()?.unwrap_or(caller.now);
     let (why, by) = (line.why().unwrap_or_default(), &caller.who.person.0);
     let silence = Silence::new(Uuid::now_v7(), matcher, from, lasts, by, &why)
-        .map_err(|refusal| wrong("Cannot announce this maintenance".into(), refusal.to_string()))?;
+        .map_err(|refusal| error_reply("Cannot announce this maintenance".into(), refusal.to_string()))?;
     let entry = entry(caller, "maintenance.announced", &silence);
     app.ledger.keep_silence(&silence, entry, caller.now).await?;
     app.read_maintenance(caller.now).await?;
@@ -108,7 +108,7 @@ async fn end_maintenance(
     standing.retain(|silence| (silence.from <= caller.now) == has_begun);
     if standing.is_empty() {
         let text = "`calendar` lists maintenance of all clusters.".into();
-        return Err(wrong(format!("There is no maintenance of {place}"), text));
+        return Err(error_reply(format!("There is no maintenance of {place}"), text));
     }
     for silence in standing {
         let end = silence.ended(Uuid::now_v7(), &caller.who.person.0);

@@ -2,7 +2,7 @@
 //! accept the difference or restore the approved version.
 
 use super::grammar::{CLUSTER, NAMESPACE, OwnLine, ParsedCommand, command_help, parse};
-use super::line::{ask_from_machine, context, target};
+use super::line::{ask_without_room, context, target};
 use super::reply::{Caller, CommandResult, Reply, Stop};
 use super::versions::may_read;
 use crate::access::{Guard, guard};
@@ -175,10 +175,10 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
     }
     let clusters = app.clusters_for(&caller.who, caller.now);
     let ask = match parse(&restore(drift), &context(app, None, &clusters)) {
-        // Leave out the command. Otherwise a refusal would suggest `break-glass restore`, which
-        // does the opposite.
+        // Clear the command text. Otherwise a refusal would suggest `break-glass restore`, which
+        // reverts the difference instead of accepting it.
         Ok(ParsedCommand::Ask(line)) => {
-            ledger::Ask { line: String::new(), ..ask_from_machine(&caller.actor, caller.key.clone(), line) }
+            ledger::Ask { line: String::new(), ..ask_without_room(&caller.actor, caller.key.clone(), line) }
         }
         Ok(_) => return Ok(Reply::private_error(command_help(Some("drift-accept")))),
         Err(card) => return Ok(Reply::PrivateError(card)),

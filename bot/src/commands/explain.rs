@@ -14,8 +14,9 @@ pub struct ExplanationText {
     pub is_allowed: bool,
 }
 
-/// Explains the decision if `actor` typed the command. `with_trace` adds policy rules, which can
-/// contain names that the reader may not know. Petrel plans with the rights of `reader`.
+/// Explains what the policy would decide if `actor` typed the command. Plans with the rights of
+/// `reader`. `with_trace` adds the evaluated rules, which can reveal names that are hidden from the
+/// reader.
 pub async fn explain(
     app: &App,
     reader: &Actor,
@@ -83,17 +84,31 @@ fn decision(decision: &Decision) -> String {
     match decision {
         Decision::Allow { rule } => format!("decision: runs without approval, by rule \"{rule}\""),
         Decision::Needs { rule, quorum } => {
-            let typed = match (quorum.type_cluster, quorum.passkey) {
-                (true, _) => ", who must type the name of the cluster",
-                (false, true) => ", who must use a passkey",
+            let confirmation = match (quorum.type_cluster, quorum.passkey) {
+                (true, _) => "; approvers must type the name of the cluster",
+                (false, true) => "; approvers must use a passkey",
                 (false, false) => "",
             };
-            let (votes, groups) = (quorum.votes, quorum.groups.join(" or "));
+            let (approvals, groups) = (draw::count(quorum.votes, "approval"), quorum.groups.join(" or "));
+            let within = draw::span(quorum.within_s.into());
             format!(
-                "decision: needs {votes} of {groups} within {} s{typed}, by rule \"{rule}\"",
-                quorum.within_s
+                "decision: needs {approvals} from {groups} within {within}, by rule \"{rule}\"{confirmation}"
             )
         }
         Decision::Refuse { rule, reason } => format!("decision: refused by rule \"{rule}\": {reason}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ledger::Quorum;
+
+    #[test]
+    fn a_decision_counts_approvals_and_has_a_readable_duration() {
+        let groups = vec!["sre".into()];
+        let quorum = Quorum { votes: 2, groups, within_s: 1800, type_cluster: false, passkey: false };
+        let text = decision(&Decision::Needs { rule: "prod".into(), quorum });
+        assert_eq!(text, "decision: needs 2 approvals from sre within 30 min, by rule \"prod\"");
     }
 }

@@ -58,8 +58,8 @@ async fn one(client: &Client, url: &str, source: FilePlatform<'_>) -> Result<Str
     String::from_utf8(bytes).map_err(|_| "The attached file is not a text file".into())
 }
 
-/// Returns the platform of a file's URL, or `None` if the URL does not belong to the room's
-/// platform. Otherwise a forged message could make Petrel send its token to another server.
+/// Returns the chat platform that hosts a file, or `None` if the URL does not belong to the room's
+/// platform. This check stops a forged message from sending Petrel's token to another server.
 fn source<'a>(config: &'a Config, place: &Place, url: &str) -> Option<FilePlatform<'a>> {
     let url = Url::parse(url).ok()?;
     let is_at = |base: &str, host: &str| {

@@ -53,10 +53,10 @@ pub async fn find(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let (clusters, _) = app.clusters_for(&caller.who, caller.now);
     let mut notes = app.inventory_notes(&clusters, caller.now).await?;
     if has_more {
-        notes.insert(0, format!("Only the first {MAX_RESULTS}; add a word to narrow the search"));
+        notes.insert(0, format!("Showing the first {MAX_RESULTS} results; add a word to narrow the search"));
     }
-    // Readers must be allowed to see all searched clusters if there are notes, which name clusters,
-    // or if the result is empty, which says something about every cluster.
+    // Require permission to see all searched clusters if the answer has notes or is empty. Notes
+    // name clusters, and an empty result reveals something about each of them.
     let named =
         clusters.iter().filter(|_| !notes.is_empty() || found.is_empty()).map(|name| guard::cluster(name));
     let needs: Vec<Access> = found.iter().map(access).chain(named).collect();

@@ -7,7 +7,7 @@ use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::guard::{self, Guard};
 use crate::app::App;
 use crate::cards::{self, Card, Table, Tone, draw};
-use heal::incident::{Brake, Handling, Incident, Silence};
+use heal::incident::{CircuitBreaker, Handling, Incident, Silence};
 use heal::react::people::{Intervention, silence_of};
 use jiff::SignedDuration;
 use ledger::{IncidentFilter, IncidentId, RequestId};
@@ -21,7 +21,7 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let mut guards: Vec<Guard> =
         found.iter().map(|(incident, _)| guard::incident(&incident.group).into()).collect();
     let mut blocked = Vec::new();
-    for Brake { rule, target, .. } in app.ledger.blocked().await? {
+    for CircuitBreaker { rule, target, .. } in app.ledger.blocked().await? {
         let access = guard::incident(&target);
         if app.may_query(&caller.who, &access, caller.now).is_ok() {
             blocked.push(("Blocked".to_string(), format!("Rule \"{rule}\" for {target}")));
@@ -51,13 +51,13 @@ fn row(
     awaiting: &[RequestId],
     silences: &[Silence],
 ) -> Vec<String> {
-    let state = match (&incident.end, incident.attended_by(), &handling.course) {
+    let state = match (&incident.end, incident.attended_by(), &handling.execution) {
         (Some(end), ..) => draw::incident_end(end),
         (_, Some(by), _) => format!("taken over by {by}"),
         (.., Some(_)) if handling.request.is_some_and(|request| awaiting.contains(&request)) => {
             "needs approval".into()
         }
-        (.., Some(course)) => format!("rule \"{}\"", course.rule),
+        (.., Some(execution)) => format!("rule \"{}\"", execution.rule),
         _ => silence_of(&incident.group, silences)
             .map_or("open".into(), |one| format!("silenced by {}", one.by)),
     };

@@ -18,7 +18,7 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(50);
 const MAX_ACCEPT_DURATION: SignedDuration = SignedDuration::from_hours(366 * 24);
 
-fn wrong(title: impl Into<String>, text: impl Into<String>) -> Stop {
+fn error_reply(title: impl Into<String>, text: impl Into<String>) -> Stop {
     Stop::Reply(Reply::private_error(Card { text: Some(text.into()), ..Card::titled(Tone::Bad, title) }))
 }
 
@@ -28,18 +28,18 @@ pub async fn inspect(app: &App, caller: &Caller, line: &OwnLine) -> CommandResul
     let known = clusters.0.iter().find(|known| Some(known.as_str()) == name);
     let cluster = known.and_then(|name| app.clusters.get(name).ok());
     let cluster = cluster.ok_or_else(|| {
-        wrong(
+        error_reply(
             "Which cluster?",
             format!("Name one: `inspect CLUSTER`. You can see: {}", clusters.0.join(", ")),
         )
     })?;
     let only: Vec<String> = line.matches.get_many::<String>("only").into_iter().flatten().cloned().collect();
     let selection = Selection::new(&app.healer.rules.current(), cluster.name(), &only);
-    let selection = selection.map_err(|why| wrong("Unknown check", why))?;
+    let selection = selection.map_err(|why| error_reply("Unknown check", why))?;
     let badge = draw::badge(cluster.name(), cluster.labels());
     let of_cluster = Guard::from(guard::cluster(cluster.name()));
     let failed = |why: String| {
-        let text = Some("The findings of the last inspection are still there.".into());
+        let text = Some("The console still shows the findings of the last inspection.".into());
         let guard = of_cluster.clone();
         Reply::public_error(Card {
             text,
@@ -84,7 +84,10 @@ pub async fn accept_finding(app: &App, caller: &Caller, line: &OwnLine) -> Comma
         }
     }
     let Some((cluster, title, found)) = found else {
-        return Err(wrong("There is no such finding", "The console shows the ids: open `Inspections`."));
+        return Err(error_reply(
+            "There is no such finding",
+            "The console shows the ids: open `Inspections`.",
+        ));
     };
     let policy = app.policy.current();
     if policy.is_machine(&caller.who.person) {

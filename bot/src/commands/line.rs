@@ -86,8 +86,8 @@ pub fn not_here(room: &Room, line: &ParsedCommand) -> Option<Card> {
 pub fn not_for_room(room: &Room, name: &str) -> Card {
     let taken: Vec<&str> = room.commands.iter().flatten().map(String::as_str).collect();
     let taken = if taken.is_empty() { "no commands".to_string() } else { taken.join(", ") };
-    let text = format!("This room takes {taken}. Use another room, or a direct message.");
-    Card { text: Some(text), ..Card::titled(Tone::Bad, format!("`{name}` is not for this room")) }
+    let text = format!("This room allows {taken}. Use another room, or a direct message.");
+    Card { text: Some(text), ..Card::titled(Tone::Bad, format!("`{name}` is not allowed in this room")) }
 }
 
 /// Who will see the answer to a command, as far as Petrel can predict it.
@@ -134,9 +134,8 @@ pub fn access_of(line: &QueryLine) -> Access {
     Access { query: line.query.right(&line.matches).into(), cluster: line.cluster.clone(), scope }
 }
 
-/// Returns the permissions for reading a typed command. A command without a target can mention any
-/// object, for example in its reason, so readers need access to everything. The guard also covers
-/// the reason why a scheduled command has no plan.
+/// Returns the permissions to read a typed command and its planning errors. A command without a
+/// target can mention any object, so its readers need access to everything.
 pub fn guard(app: &App, place: &Place, text: &str) -> Guard {
     let clusters = (app.clusters.names(), Vec::new());
     match parse(grammar::bare(text), &context(app, Some(place), &clusters)) {
@@ -154,13 +153,12 @@ pub fn ask_from_person(policy: &Policy, caller: &Caller, line: AskLine, text: &s
         place: caller.place.clone(),
         line: text.to_string(),
         not_before: line.at.map(|at| policy.planned_start(at, caller.now)).transpose()?,
-        ..ask_from_machine(&caller.actor, caller.key.clone(), line)
+        ..ask_without_room(&caller.actor, caller.key.clone(), line)
     })
 }
 
-/// Creates a request by Petrel itself, under the identity of a machine in the policy file. It
-/// starts immediately.
-pub fn ask_from_machine(actor: &Actor, key: String, line: AskLine) -> Ask {
+/// Creates a request from a command, without a room or a planned start.
+pub fn ask_without_room(actor: &Actor, key: String, line: AskLine) -> Ask {
     Ask {
         line: line.canonical,
         parameters: line.parameters,

@@ -12,6 +12,7 @@ use super::reply::Caller;
 use crate::app::App;
 use crate::cards::Card;
 use actions::cluster::{self, by_word};
+use actions::objects::WORKLOADS;
 use actions::policy::{RequestFacts, Who};
 use actions::similar::nearest;
 use jiff::Timestamp;
@@ -61,7 +62,7 @@ pub fn needs_why(app: &App, caller: &Caller, line: &str) -> bool {
     policy.refuses_every_plan(asked).is_some_and(|refused| refused.decision.needs_why())
 }
 
-/// Makes the suggestions of a card ask for a reason, if the policy needs one with every plan.
+/// Makes the buttons of a card ask for a reason if the policy refuses their command without one.
 pub fn with_reasons(app: &App, caller: &Caller, mut card: Card) -> Card {
     for button in &mut card.buttons {
         if !button.wants_reason && button.line.as_deref().is_some_and(|line| needs_why(app, caller, line)) {
@@ -72,9 +73,9 @@ pub fn with_reasons(app: &App, caller: &Caller, mut card: Card) -> Card {
     card
 }
 
-/// Suggests commands if the object of the valid command `line` does not exist. Only `who` may see
-/// the resulting card, because it can contain names that are hidden from others. Returns `None` if
-/// there is nothing to suggest.
+/// Suggests other commands if the object that a command names does not exist. Returns `None` if
+/// there is no suggestion. Show the card only to `who`, because it can contain names that are
+/// hidden from others.
 pub async fn suggest(app: &App, who: &Who, line: &str, card: &Card, now: Timestamp) -> Option<Card> {
     if let Some(card) = suggest_namespace(app, who, line, card, now).await {
         return Some(card);
@@ -91,11 +92,16 @@ pub async fn suggest(app: &App, who: &Who, line: &str, card: &Card, now: Timesta
         let namespace = option(line, "-n", "--namespace").map(String::from);
         let typed = InventoryFilter { namespace, ..in_cluster.clone() };
         // If the command names an existing object, something else is wrong.
-        if !app.objects_for(who, typed, now).await.ok()?.is_empty() {
+        if !app.objects_for(who, typed.clone(), now).await.ok()?.is_empty() {
             return None;
         }
         // Search the typed cluster first, because many clusters can have an object of this name.
-        for objects in [in_cluster, anywhere] {
+        let mut searches = vec![in_cluster, anywhere];
+        // People often type the name of a workload for its pods, or mistake the workload's kind.
+        if kind == "Pod" || WORKLOADS.contains(&kind) {
+            searches.insert(1, InventoryFilter { kinds: WORKLOADS.map(String::from).to_vec(), ..typed });
+        }
+        for objects in searches {
             if lines.is_empty() {
                 lines = about(app, who, line, objects, &context, now).await;
             }
@@ -173,7 +179,7 @@ pub async fn locate(
         return card;
     }
     if lines.is_empty() {
-        // The title names only the first mistake, so the text names the second one.
+        // The card's title names the first mistake. Add the unknown name as a second mistake.
         let place = namespace.map(|namespace| format!(" in {namespace}")).unwrap_or_default();
         let text = Some(format!("Also, Petrel cannot find '{name}'{place}."));
         let near = similar(app, who, line, context, now).await;
@@ -320,7 +326,7 @@ fn corrected(line: &str, names: &CompletionNames) -> Option<String> {
             (at, format!("{word}/{near}"))
         }
     };
-    // A command about one object fails without the object's namespace.
+    // Suggest nothing with `-A`, because a command about one object needs that object's namespace.
     let kind = right.split_once('/').and_then(|(kind, _)| by_word(kind));
     if kind.is_some_and(|kind| kind.namespaced) && words.iter().any(|word| word == "-A") {
         return None;

@@ -20,7 +20,9 @@ pub async fn show(app: &App, now: Timestamp) -> Reply {
     let app = app.clone();
     // Use a separate task, so that the answer is cached even if the caller disconnects.
     let answer = tokio::spawn(async move { last(&app, now).await }).await;
-    Reply::public(answer.unwrap_or_else(|_| Card::titled(Tone::Bad, "This failed. Try again.")))
+    Reply::public(
+        answer.unwrap_or_else(|_| Card::titled(Tone::Bad, "Could not read who is on call. Try again.")),
+    )
 }
 
 /// Returns the cached answer. Creates a new one if it is old or the policy has changed.
@@ -72,7 +74,9 @@ async fn row(app: &App, name: &str, now: Timestamp) -> Vec<String> {
     let source = match &shifts {
         Err(why) => format!("{service} cannot be read: {why}"),
         Ok(_) if service.is_empty() => "policy file".into(),
-        Ok(_) if people.is_empty() => format!("policy file, because {service} names nobody in it"),
+        Ok(_) if people.is_empty() => {
+            format!("policy file, because {service} names nobody that Petrel knows")
+        }
         Ok(_) => service,
     };
     let is_next =

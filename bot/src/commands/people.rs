@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 
 /// How long a code is valid.
 const LASTS: SignedDuration = SignedDuration::from_mins(10);
-/// Maximum number of possible codes to invalidate for one command. Each costs a statement.
+/// Maximum number of link codes to invalidate for one command. Each needs a database statement.
 const MAX_SPOILT: usize = 10;
 /// Crockford's base 32 alphabet without similar letters. A code of 12 letters has 60 random bits.
 const LETTERS: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
@@ -71,14 +71,19 @@ pub fn typed_code(text: &str) -> Option<&str> {
     }
 }
 
-/// Invalidates the codes in a command, because others may have read them. Spares the code that the
-/// command redeems.
-pub async fn spoil_codes(app: &App, actor: &Actor, line: &str, now: Timestamp) -> Result<(), LedgerError> {
+/// Invalidates the link codes in a command, because others may have read them. The code that the
+/// command itself redeems stays valid.
+pub async fn invalidate_codes(
+    app: &App,
+    actor: &Actor,
+    line: &str,
+    now: Timestamp,
+) -> Result<(), LedgerError> {
     let redeemed = typed_code(line).map(hash);
     let hashes = possible_codes(line).into_iter().map(|code| hash(&code));
     let hashes: Vec<CodeHash> = hashes.filter(|hash| Some(*hash) != redeemed).take(MAX_SPOILT).collect();
     for hash in &hashes {
-        app.ledger.spoil_link(hash, actor, now).await?;
+        app.ledger.invalidate_link_code(hash, actor, now).await?;
     }
     Ok(())
 }
@@ -165,7 +170,8 @@ pub async fn notify_passkey(app: &App, person: &Person) -> Result<(), LedgerErro
                 maintain the policy file at once.";
     let card =
         Card { text: Some(text.into()), ..Card::titled(Tone::Urgent, "A passkey was added to your account") };
-    // A thief chooses the id of the passkey, so it cannot be the idempotency key.
+    // Use a random idempotency key for the warning about a new passkey. With the passkey's id as
+    // the key, an attacker could suppress the warning by reusing an id.
     let key = format!("passkey:{}", uuid::Uuid::new_v4());
     tell(app, person, &draw::json(&card), &key, |actor| direct(app, actor)).await
 }
@@ -225,11 +231,11 @@ async fn offer(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
         key: caller.key.clone(),
     };
     if !app.ledger.offer_link(&offer, &hash(&code), LASTS, caller.now).await? {
-        // An earlier attempt created the code, but its process stopped before showing it. The
-        // database contains only the code's hash.
+        // An earlier attempt created the link code, but crashed before showing it. The code is
+        // lost, because the database stores only its hash.
         return Ok(Reply::private_error(Card::titled(
             Tone::Bad,
-            "The code was lost. Type `people link` again",
+            "Petrel could not show the code. Type `people link` again",
         )));
     }
     Ok(Reply::private(Card {
@@ -245,10 +251,10 @@ async fn offer(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
 /// Handles a code from an identity that Petrel already knows.
 async fn known(app: &App, caller: &Caller, code: &str) -> Result<Reply, LedgerError> {
     let hash = hash(code);
-    let title = format!("You are {} already", caller.who.person);
+    let title = format!("Petrel already knows you as {}", caller.who.person);
     if app.policy.current().who(&caller.actor).is_some() {
         // Invalidate the code, because other people may have read it in this room.
-        app.ledger.spoil_link(&hash, &caller.actor, caller.now).await?;
+        app.ledger.invalidate_link_code(&hash, &caller.actor, caller.now).await?;
         let text = "Type the code in the chat where Petrel does not know you yet. This code is no longer valid; `people \
                     link` shows a new one.";
         return Ok(Reply::private_error(Card { text: Some(text.into()), ..Card::titled(Tone::Bad, title) }));
@@ -257,7 +263,7 @@ async fn known(app: &App, caller: &Caller, code: &str) -> Result<Reply, LedgerEr
     match app.ledger.redeem_link(&hash, &caller.actor, Timestamp::now()).await? {
         Redeemed::Linked(_) => Ok(Reply::private(Card::titled(Tone::Good, title))),
         Redeemed::Known(_) | Redeemed::Wrong | Redeemed::TooMany => {
-            app.ledger.spoil_link(&hash, &caller.actor, caller.now).await?;
+            app.ledger.invalidate_link_code(&hash, &caller.actor, caller.now).await?;
             let text = Some("`people unlink` removes an identity, from any of your chats.".into());
             Ok(Reply::private_error(Card { text, ..Card::titled(Tone::Bad, title) }))
         }

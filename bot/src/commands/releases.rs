@@ -19,7 +19,12 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let releases =
         find(app, &caller.who, &ReleaseFilter { name: Some(name), ..asked(line) }, caller.now).await?;
     Ok(Reply::public(match releases.found.as_slice() {
-        [one] if one.content.is_some() => Card { guard: releases.guard, ..details(one) },
+        [one] if one.content.is_some() => {
+            let text = (!releases.troubles.is_empty()).then(|| {
+                "The release may also be on clusters that Petrel cannot read. `releases` names them.".into()
+            });
+            Card { text, guard: releases.guard, ..details(one) }
+        }
         _ => all(&format!("Release {name}"), releases),
     }))
 }

@@ -44,8 +44,9 @@ impl Reply {
         Reply::Private(Box::new(card))
     }
 
-    /// Returns a public answer, or a private one if the card's guard would hide it from the caller.
-    /// For example, a list can contain a request that the caller may read only as its approver.
+    /// Returns the card as a public answer, or as a private one if its guard would hide it from the
+    /// caller. That can happen with a list of requests that the caller may read only as an
+    /// approver.
     pub fn visible_to(app: &App, caller: &Caller, card: Card) -> Reply {
         // Without a room, the caller gets the card directly. Keep the guard in that case, because
         // schedules and investigations pass the card on to other readers.

@@ -15,7 +15,7 @@ const MAX_HISTORY_REQUESTS: u32 = 20;
 pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let filter = filter(&line.matches, &caller.who.person);
     let found = app.requests_for(&caller.who, filter, caller.now).await?;
-    let none = "None. `requests --all` also shows requests that have ended.";
+    let none = "No requests found. `requests --all` also shows requests that have ended.";
     Ok(Reply::visible_to(app, caller, table(app, "Requests", &found, none).await?))
 }
 

@@ -19,7 +19,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     Ok(Reply::public(Card {
         fields: app.ledger.incident_figures(since).await?.into_iter().map(named).collect(),
         table: by_rule(app.ledger.rule_figures(since).await?),
-        footer: Some("Times are medians of successful healings.".into()),
+        footer: Some("Times are medians of the fixes that helped.".into()),
         guard: Guard::everything(),
         ..Card::titled(Tone::Neutral, format!("Incidents of the last {days} days"))
     }))
@@ -56,7 +56,8 @@ mod tests {
 
     #[test]
     fn a_time_is_never_negative() {
-        // The clocks of Petrel and of the database can differ.
+        // A measured time can be negative, because the clocks of Petrel and the database can
+        // differ.
         let times = [Some(-0.2), Some(3.6), Some(600.0), None];
         let [propose_s, approve_s, act_s, recover_s] = times;
         let (begun, healed, ineffective, rolled_back, not_done) = (1, 1, 0, 0, 0);

@@ -7,7 +7,7 @@ use super::versions::may_read;
 use crate::access::Guard;
 use crate::app::App;
 use crate::cards::{Card, Table, Tone, draw};
-use crate::timeline::{Moment, TimelineSubject};
+use crate::timeline::{TimelineLine, TimelineSubject};
 use jiff::SignedDuration;
 
 pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
@@ -15,16 +15,16 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     let own = may_read(app, caller, &target).await?;
     let since = line.matches.get_one::<SignedDuration>("since").copied().unwrap_or_default();
     let now = caller.now;
-    let moments = app.timeline_for(&caller.who, &TimelineSubject::of(&target), now - since, now).await?;
-    let row = |moment: &Moment| {
-        vec![draw::time(moment.at), moment.text.clone(), moment.by.clone().unwrap_or_default()]
+    let lines = app.timeline_for(&caller.who, &TimelineSubject::of(&target), now - since, now).await?;
+    let row = |line: &TimelineLine| {
+        vec![draw::time(line.at), line.text.clone(), line.by.clone().unwrap_or_default()]
     };
-    let links = moments.iter().map(|moment| moment.link.clone().unwrap_or_default());
+    let links = lines.iter().map(|line| line.link.clone().unwrap_or_default());
     let card = Card {
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
-        text: moments.is_empty().then(|| "Petrel recorded nothing in this period.".into()),
-        guard: Guard::all(moments.iter().map(|moment| moment.guard.clone()).chain([own])),
-        table: Table::new(&["when", "what", "by"], moments.iter().map(row), links),
+        text: lines.is_empty().then(|| "Petrel recorded nothing in this period.".into()),
+        guard: Guard::all(lines.iter().map(|line| line.guard.clone()).chain([own])),
+        table: Table::new(&["when", "what", "by"], lines.iter().map(row), links),
         ..Card::titled(Tone::Neutral, format!("Timeline of {} {}", target.kind, target.name))
     };
     Ok(Reply::public(app.with_age(card, std::slice::from_ref(&target.cluster), now).await?))

@@ -5,8 +5,8 @@ use crate::cards::{Card, Tone};
 use actions::objects::WORKLOADS;
 use ledger::{MaskedPlan, Request, RequestState, Target, UndoWhen};
 
-/// Names the command that reverses the request, or else a command that helps to find one. A button
-/// sends it.
+/// Returns a card with a button for the command that reverses the request. If there is no such
+/// command, suggests one that helps to find the previous state.
 pub fn advice(request: &Request) -> Card {
     let (plan, id) = (&request.plan, request.id.short());
     let Target { cluster, namespace, kind, name, .. } = &plan.target;
@@ -15,7 +15,7 @@ pub fn advice(request: &Request) -> Card {
     let place = format!("{namespace}-c {cluster}");
     let (next, line) = match inverse(plan, &object) {
         _ if request.state != RequestState::Succeeded => (
-            format!("It did not succeed. `request {id}` shows what happened."),
+            format!("The request did not succeed. `request {id}` shows what happened."),
             Some(format!("request {id}")),
         ),
         _ if plan.flow.undo == UndoWhen::Always => {
@@ -41,7 +41,8 @@ pub fn advice(request: &Request) -> Card {
 /// Returns the command that restores the previous values, without cluster and namespace.
 fn inverse(plan: &MaskedPlan, object: &str) -> Option<String> {
     let before = &plan.prior["spec"];
-    // A selector can also match nodes that the request did not change.
+    // Reverse only a change of a single node, because a selector can also match nodes that the
+    // request did not change.
     let is_one_node = || plan.objects().iter().all(|node| node.name == plan.target.name);
     Some(match plan.action.as_str() {
         "scale" => format!("scale {object} {}", before["replicas"].as_u64()?),
@@ -74,7 +75,7 @@ mod tests {
         let hostile = json!({"template": {"spec": {"containers": [{"name": "app", "image": "a --for 5m"}]}}});
         let mut request = testing::request("web", testing::allow());
         request.state = RequestState::Unknown;
-        assert!(advice(&request).text.unwrap().contains("It did not succeed"));
+        assert!(advice(&request).text.unwrap().contains("The request did not succeed"));
         request.state = RequestState::Succeeded;
         for (action, before, command) in [
             ("scale", json!({"replicas": 3}), "`scale deployment/web 3 -n shop -c "),

@@ -27,8 +27,8 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     Ok(Reply::visible_to(app, caller, card))
 }
 
-/// Checks whether the caller may read an object. Fails if the policy or the cluster hides the
-/// object from them. Returns the guard that checks the same for other readers.
+/// Fails if the policy or the cluster hides an object from the caller. Otherwise returns a guard
+/// that applies the same check to other readers.
 pub async fn may_read(app: &App, caller: &Caller, target: &Target) -> Result<Guard, Refusal> {
     let Caller { who, now, .. } = caller;
     app.may_query(who, &Access::describe(target), *now)?;

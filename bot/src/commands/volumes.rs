@@ -1,4 +1,5 @@
-//! The command `volumes` lists the disks of all clusters with their users and costs.
+//! The command `volumes` lists the persistent volumes of all clusters. For each volume, it shows
+//! the cost, and the workload that uses it or used it last.
 
 use super::find::link;
 use super::grammar::{CLUSTER, NAMESPACE, OwnLine};
@@ -38,8 +39,8 @@ impl Volume<'_> {
         self.claim.split('/').next().unwrap_or_default()
     }
 
-    /// The permission to see the claim and its user. It depends on the claim's namespace, because a
-    /// PersistentVolume has none.
+    /// Returns the permission to see a volume's claim and the workload that uses it. The claim's
+    /// namespace decides, because a PersistentVolume has none.
     pub fn access(&self) -> Access {
         let (cluster, scope) = (self.object.cluster.clone(), Scope::of(Some(self.namespace())));
         Access { query: "get".into(), cluster, scope }
@@ -72,9 +73,9 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     Ok(Reply::public(Card { guard: Guard::all([guard, card.guard.clone()]), ..card }))
 }
 
-/// Returns three values: the clusters that the caller may see (only `named`, if it is set), notes
-/// about missing data, and the guard for the names of these clusters. Omits clusters without a
-/// complete list of pods, where used volumes would look idle.
+/// Returns the clusters whose volumes the caller may see, notes about missing data, and the guard
+/// for the clusters' names. Omits clusters with an incomplete list of pods, where used volumes
+/// would look idle.
 pub(super) async fn clusters(
     app: &App,
     caller: &Caller,

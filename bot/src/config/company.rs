@@ -51,7 +51,7 @@ pub struct AiAgent {
 #[derive(Clone, Copy, Debug)]
 pub struct AgentLimits {
     pub requests_per_hour: u32,
-    /// The limit per replica for queries and plans.
+    /// Maximum number of queries and plans per minute. Each replica counts separately.
     pub reads_per_minute: u32,
 }
 

@@ -39,7 +39,7 @@ impl Prices {
         let fixed = [self.core_hour, self.gib_hour, self.gpu_hour, self.other_storage];
         let is_price = |price: &f64| price.is_finite() && *price >= 0.0;
         match fixed.iter().chain(self.storage.values()).find(|price| !is_price(price)) {
-            Some(price) => Err(format!("[cost]: {price} is not a price")),
+            Some(price) => Err(format!("[cost]: {price} is not a price; write a number of 0 or more")),
             None => Ok(self),
         }
     }

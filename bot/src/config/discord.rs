@@ -6,8 +6,8 @@ use secrecy::SecretString;
 use serde::Deserialize;
 use std::path::PathBuf;
 
-/// The text that stands where the guild's id would be in places and identities of direct messages,
-/// such as `discord:dm:<id>`.
+/// The placeholder for the guild's id in places and identities of direct messages, as in
+/// `discord:dm:<id>`.
 pub const DIRECT: &str = "dm";
 
 #[derive(Clone, Debug)]

@@ -206,13 +206,24 @@ impl RawServer {
         let listen = listen.parse().map_err(|_| {
             format!("[server] listen = \"{listen}\" is not an address; write one such as 127.0.0.1:8420")
         })?;
-        let public_url = self.public_url.map(public_url).transpose()?;
+        let public_url = self.public_url.map(normalize_public_url).transpose()?;
         let trusted_proxies = TrustedProxies::parse(self.trusted_proxies).map_err(|wrong| {
             format!(
                 "[server] trusted_proxies: \"{wrong}\" is not an address or network; write one such as 10.0.0.0/8"
             )
         })?;
         Ok(ServerSettings { listen, public_url, trusted_proxies })
+    }
+}
+
+impl RawConsole {
+    fn read_tokens(self, from: Sources<'_>) -> Result<Vec<(String, SecretString)>, String> {
+        let people = self.people.into_iter().map(|RawPerson { person, token_file, token_env }| RawToken {
+            name: person,
+            token_file,
+            token_env,
+        });
+        read_tokens("console.person", people.collect(), from)
     }
 }
 
@@ -258,7 +269,7 @@ impl RawConfig {
         self
     }
 
-    pub(super) fn overrides(&mut self, env: &dyn Fn(&str) -> Option<String>) {
+    pub(super) fn apply_env_overrides(&mut self, env: &dyn Fn(&str) -> Option<String>) {
         if let Some(listen) = env("PETREL_SERVER__LISTEN") {
             self.server.listen = Some(listen);
         }
@@ -280,9 +291,9 @@ impl RawConfig {
     /// Sets two global values of the process: the sources of Helm charts, and the catalogue of
     /// runbooks.
     pub(super) fn set_globals(&self, base: &Path) -> Result<(), String> {
-        let sources = charts(self.charts.clone(), base)?;
+        let sources = resolve_charts(self.charts.clone(), base)?;
         helm::configure(helm::Settings { sources, ..helm::Settings::default() });
-        // `serve` and `petrel check` report errors in runbooks.
+        // Ignore errors in runbooks here, because `serve` and `petrel check` report them.
         let _ = RulesHandle::install_runbooks(self.heal.clone().resolve(base).rules);
         Ok(())
     }
@@ -296,7 +307,7 @@ impl RawConfig {
             .policy
             .file
             .ok_or("[policy] needs file = \"policy.toml\"; docs/POLICY.md shows an example")?;
-        let clusters = clusters(self.clusters, base)?;
+        let clusters = resolve_clusters(self.clusters, base)?;
         let names: Vec<String> = clusters.iter().map(|cluster| cluster.name.clone()).collect();
         let schedules = self.schedules.into_iter().map(|schedule| schedule.resolve(&names));
         let schedules = schedules.collect::<Result<Vec<_>, _>>()?;
@@ -309,30 +320,12 @@ impl RawConfig {
         unique("[[cluster]] name", names.iter().map(String::as_str))?;
         let compliance = self.compliance.map(|raw| raw.compliance(&names, from)).transpose()?;
         let names: BTreeSet<&str> = names.iter().map(String::as_str).collect();
-        let rooms = rooms(self.rooms, &names)?;
+        let rooms = resolve_rooms(self.rooms, &names)?;
         let intakes = heal::intakes(self.intakes, &names, from)?;
-        let people = self.console.people.into_iter();
-        let people = people.map(|RawPerson { person, token_file, token_env }| RawToken {
-            name: person,
-            token_file,
-            token_env,
-        });
-        let people = tokens("console.person", people.collect(), from)?;
-        let api = tokens("api.token", self.api.tokens, from)?;
-        let agents = self.agents.iter().map(|agent| RawToken {
-            name: agent.name.clone(),
-            token_file: agent.token_file.clone(),
-            token_env: agent.token_env.clone(),
-        });
-        let agents = tokens("agent", agents.collect(), from)?;
-        let is_agents = |token: &SecretString| {
-            agents.iter().any(|(_, other)| other.expose_secret() == token.expose_secret())
-        };
-        if let Some((name, _)) = people.iter().chain(&api).find(|(_, token)| is_agents(token)) {
-            return Err(format!(
-                "an [[agent]] has the token of {name}, so it could vote; give it a new token"
-            ));
-        }
+        let people = self.console.read_tokens(from)?;
+        let api = read_tokens("api.token", self.api.tokens, from)?;
+        let agents = read_agent_tokens(&self.agents, from)?;
+        check_agent_tokens(&agents, people.iter().chain(&api))?;
         Ok(Config {
             file: file.to_path_buf(),
             server,
@@ -362,7 +355,7 @@ impl RawConfig {
             operations,
             watch: self.watch.resolve()?,
             prices: self.cost.check()?,
-            git: repositories(self.git, base)?,
+            git: resolve_repositories(self.git, base)?,
             sandbox: sandbox::check(self.sandbox)?,
         })
     }
@@ -375,7 +368,7 @@ fn resolve_paths<'a>(paths: impl Iterator<Item = &'a mut PathBuf>, base: &Path) 
     }
 }
 
-fn repositories(mut all: Vec<GitConfig>, base: &Path) -> Result<Vec<GitConfig>, String> {
+fn resolve_repositories(mut all: Vec<GitConfig>, base: &Path) -> Result<Vec<GitConfig>, String> {
     for git in &mut all {
         git.check()?;
         resolve_paths(git.files(), base);
@@ -384,7 +377,7 @@ fn repositories(mut all: Vec<GitConfig>, base: &Path) -> Result<Vec<GitConfig>, 
 }
 
 /// Validates the clusters and resolves their paths relative to the folder of the configuration.
-fn clusters(mut clusters: Vec<ClusterConfig>, base: &Path) -> Result<Vec<ClusterConfig>, String> {
+fn resolve_clusters(mut clusters: Vec<ClusterConfig>, base: &Path) -> Result<Vec<ClusterConfig>, String> {
     for cluster in &mut clusters {
         let paths = [&mut cluster.kubeconfig, &mut cluster.token_file, &mut cluster.ca_file];
         resolve_paths(paths.into_iter().flatten(), base);
@@ -403,7 +396,7 @@ fn clusters(mut clusters: Vec<ClusterConfig>, base: &Path) -> Result<Vec<Cluster
 
 /// Validates the sources of Helm charts and resolves their paths relative to the folder of the
 /// configuration.
-fn charts(mut sources: Vec<helm::Source>, base: &Path) -> Result<Vec<helm::Source>, String> {
+fn resolve_charts(mut sources: Vec<helm::Source>, base: &Path) -> Result<Vec<helm::Source>, String> {
     unique("[[chart]] name", sources.iter().map(|source| source.name.as_str()))?;
     for source in &mut sources {
         source.check().map_err(|why| format!("[[chart]] {}: {why}", source.name))?;
@@ -413,7 +406,7 @@ fn charts(mut sources: Vec<helm::Source>, base: &Path) -> Result<Vec<helm::Sourc
 }
 
 /// Validates the rooms. Adds a console room if there is none.
-fn rooms(mut rooms: Vec<Room>, clusters: &BTreeSet<&str>) -> Result<Vec<Room>, String> {
+fn resolve_rooms(mut rooms: Vec<Room>, clusters: &BTreeSet<&str>) -> Result<Vec<Room>, String> {
     let mut places = BTreeSet::new();
     for room in &rooms {
         room.check(clusters)?;
@@ -428,7 +421,7 @@ fn rooms(mut rooms: Vec<Room>, clusters: &BTreeSet<&str>) -> Result<Vec<Room>, S
 }
 
 /// Returns the URL in ASCII, as HTTP headers require, and without a trailing slash.
-fn public_url(given: String) -> Result<String, String> {
+fn normalize_public_url(given: String) -> Result<String, String> {
     match reqwest::Url::parse(&given) {
         Ok(url) if matches!(url.scheme(), "http" | "https") => {
             Ok(url.as_str().trim_end_matches('/').to_string())
@@ -439,7 +432,38 @@ fn public_url(given: String) -> Result<String, String> {
     }
 }
 
-fn tokens(table: &str, raw: Vec<RawToken>, from: Sources<'_>) -> Result<Vec<(String, SecretString)>, String> {
+fn read_agent_tokens(
+    agents: &[company::RawAgent],
+    from: Sources<'_>,
+) -> Result<Vec<(String, SecretString)>, String> {
+    let agents = agents.iter().map(|agent| RawToken {
+        name: agent.name.clone(),
+        token_file: agent.token_file.clone(),
+        token_env: agent.token_env.clone(),
+    });
+    read_tokens("agent", agents.collect(), from)
+}
+
+/// Fails if an agent has the same token as one of `others`.
+fn check_agent_tokens<'a>(
+    agents: &[(String, SecretString)],
+    others: impl Iterator<Item = &'a (String, SecretString)>,
+) -> Result<(), String> {
+    for (name, token) in others {
+        if agents.iter().any(|(_, own)| own.expose_secret() == token.expose_secret()) {
+            return Err(format!(
+                "an [[agent]] has the token of {name}, so it could approve requests; give the agent its own token"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn read_tokens(
+    table: &str,
+    raw: Vec<RawToken>,
+    from: Sources<'_>,
+) -> Result<Vec<(String, SecretString)>, String> {
     let key = if table == "console.person" { "person" } else { "name" };
     unique(&format!("[[{table}]] {key}"), raw.iter().map(|token| token.name.as_str()))?;
     let mut all: Vec<(String, SecretString)> = Vec::with_capacity(raw.len());

@@ -54,8 +54,8 @@ impl IntakeKind {
     }
 }
 
-/// The authentication method of an intake. Each of its secrets is valid, so that people can replace
-/// a secret without losing alerts.
+/// How an intake authenticates its senders. It accepts several secrets, so that people can rotate a
+/// secret without losing alerts.
 #[derive(Clone, Debug)]
 pub enum Proof {
     /// A token in the header `Authorization: Bearer <token>`.
@@ -156,8 +156,8 @@ pub(super) fn intakes(
             if secrets.iter().any(|secret| secret.expose_secret().chars().count() < TOKEN_CHARS) {
                 return Err(format!("{table}: the secret is too short; create one with `openssl rand -hex 16`"));
             }
-            // Refuse lines that look like text. Otherwise a comment, or the first line of a PEM
-            // file, would be a valid secret.
+            // Refuse lines of the secret file that look like prose. Otherwise a comment, or the
+            // first line of a PEM file, would be a valid secret.
             let is_text = |line: &str| line.starts_with('#') || line.starts_with("--") || line.contains(' ');
             if secrets.len() > 1 && secrets.iter().any(|secret| is_text(secret.expose_secret())) {
                 return Err(format!("{table}: each line is a secret, so remove comments and lines with spaces"));

@@ -63,7 +63,7 @@ impl LanguageModel {
         self.login().check()?;
         let amounts = [self.input_price, self.output_price, self.cost_per_day];
         if let Some(wrong) = amounts.iter().find(|amount| !amount.is_finite() || **amount < 0.0) {
-            return Err(format!("{wrong} is not an amount of money"));
+            return Err(format!("{wrong} is not an amount of money; write a number of 0 or more"));
         }
         if self.tokens < LEAST_TOKENS || self.within < LEAST_TIME {
             return Err(format!("needs at least tokens = {LEAST_TOKENS} and within = \"{LEAST_TIME:#}\""));

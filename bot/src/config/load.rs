@@ -70,7 +70,8 @@ fn read(file: &Path) -> Result<String, ConfigError> {
     std::fs::read_to_string(file).map_err(|source| ConfigError::Read { file: file.to_path_buf(), source })
 }
 
-/// Sets the global values first, because the commands of schedules can name runbooks and charts.
+/// Installs the runbooks and chart sources, and then validates the configuration. The order
+/// matters, because scheduled commands can name runbooks and charts.
 fn set_globals_and_resolve(
     file: &Path,
     text: &str,
@@ -90,7 +91,7 @@ fn resolve<T>(
     resolve: impl FnOnce(RawConfig, &Path) -> Result<T, String>,
 ) -> Result<T, ConfigError> {
     let mut raw: RawConfig = toml::from_str(text).map_err(|error| syntax(file, text, &error))?;
-    raw.overrides(env);
+    raw.apply_env_overrides(env);
     let base = file.parent().unwrap_or(Path::new(""));
     resolve(raw, base).map_err(|message| ConfigError::Invalid { file: file.to_path_buf(), message })
 }

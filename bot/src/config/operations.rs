@@ -20,8 +20,9 @@ pub struct Operations {
 }
 
 impl Operations {
-    /// Returns the secret part of a cluster's webhook URL. Each cluster has its own, so that its
-    /// administrators cannot speak for another cluster. The Helm chart computes the same value.
+    /// Returns the secret part of a cluster's webhook URL. It differs per cluster, so that one
+    /// cluster's administrators cannot forge calls from another. The Helm chart computes the same
+    /// value.
     pub fn token_of(&self, cluster: &str) -> SecretString {
         let digest = Sha256::digest(format!("{cluster}/{}", self.token.expose_secret()));
         hex::encode(&digest[..16]).into()

@@ -159,7 +159,7 @@ impl RunnerSettings {
             RunnerSettings { lease, .. } if lease.as_secs() == 0 => {
                 Err("[runner] lease must be at least 1 s".into())
             }
-            // A longer time could exceed the time limit of a verification.
+            // A longer `stable_for` could exceed the time limit of a verification.
             RunnerSettings { stable_for, .. } if stable_for.as_secs() > 45 => {
                 Err("[runner] stable_for must be at most 45 s".into())
             }

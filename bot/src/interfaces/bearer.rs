@@ -1,6 +1,6 @@
-//! Bearer tokens (`Authorization: Bearer <token>`) and browser cookies. Both contain the secret of
-//! a session, but neither is accepted in place of the other: a program with a terminal's token must
-//! not add passkeys or link identities.
+//! Bearer tokens (`Authorization: Bearer <token>`) and browser cookies. A terminal's token is not
+//! valid as a cookie, and a cookie is not valid as a token. Otherwise a program with a terminal's
+//! token could add passkeys or link identities.
 
 use crate::app::App;
 use axum::http::{HeaderMap, header::AUTHORIZATION};
@@ -42,8 +42,8 @@ pub fn session_id(secret: &str) -> String {
     hex::encode(Sha256::digest(secret))
 }
 
-/// Returns the id of a browser's session from its secret. The id never equals that of a terminal's
-/// session with the same secret.
+/// Derives the id of a browser session from its secret. A terminal session with the same secret
+/// gets a different id.
 pub fn browser_id(secret: &str) -> String {
     format!("browser {}", session_id(secret))
 }
@@ -70,8 +70,8 @@ pub async fn session(app: &App, secret: &str, now: Timestamp) -> Result<Option<S
         None => session.actor.kind() != "console",
     };
     let Some(session) = session.filter(is_current) else { return Ok(None) };
-    // Check for a sign-out too, because the session may have been stored just after its person
-    // signed out.
+    // Check for a sign-out too. A concurrent sign-in may have stored this session just after the
+    // person signed out.
     let is_ended = app.ledger.is_ended(&session_id(secret), &session.actor, session.expires).await?;
     Ok((!is_ended).then_some(session))
 }

@@ -18,8 +18,8 @@ pub enum ButtonPayload {
 }
 
 impl ButtonPayload {
-    /// Returns the text for a button of a card. `None` if the button has no effect, or if the text
-    /// has more than `most` characters.
+    /// Encodes a button as the text that a chat platform sends back on a click. Returns `None` if
+    /// the button has no effect, or if the text has more than `most` characters.
     pub fn encoded(card: &Card, button: &Button, most: usize) -> Option<String> {
         let action = match &button.line {
             Some(line) => ButtonPayload::Send { line: line.clone(), wants_reason: button.wants_reason },

@@ -77,19 +77,27 @@ pub struct TlsPeer {
 
 /// Accepts TLS connections with the current certificates.
 #[derive(Clone)]
-pub struct Greeter(Arc<ArcSwap<ServerConfig>>);
+pub struct ReloadingAcceptor(Arc<ArcSwap<ServerConfig>>);
 
-impl Greeter {
+impl ReloadingAcceptor {
     /// Reads the certificate files now, and then every minute until `stop` is cancelled.
-    pub fn new(files: &TlsFiles, stop: &CancellationToken, tasks: &TaskTracker) -> Result<Greeter, TlsFault> {
+    pub fn new(
+        files: &TlsFiles,
+        stop: &CancellationToken,
+        tasks: &TaskTracker,
+    ) -> Result<ReloadingAcceptor, TlsFault> {
         let tls = Arc::new(ArcSwap::from_pointee(tls(files)?));
         let state = (Arc::clone(&tls), files.clone(), stop.clone());
         tasks.spawn(supervise(state, |(tls, files, stop)| reread(tls, files, stop)));
-        Ok(Greeter(tls))
+        Ok(ReloadingAcceptor(tls))
     }
 
     /// Performs the TLS handshake. Returns `None` if it fails or takes too long.
-    pub async fn greet(self, stream: TcpStream, from: SocketAddr) -> Option<(TlsStream<TcpStream>, TlsPeer)> {
+    pub async fn handshake(
+        self,
+        stream: TcpStream,
+        from: SocketAddr,
+    ) -> Option<(TlsStream<TcpStream>, TlsPeer)> {
         let acceptor = TlsAcceptor::from(self.0.load_full());
         match tokio::time::timeout(HELLO, acceptor.accept(stream)).await {
             Ok(Ok(stream)) => {
@@ -122,7 +130,10 @@ async fn reread(tls: Arc<ArcSwap<ServerConfig>>, files: TlsFiles, stop: Cancella
             Ok(new) => tls.store(Arc::new(new)),
             Err(error) => {
                 let error: &dyn std::error::Error = &error;
-                tracing::warn!(error, "cannot read the certificates for clusters; using the old ones");
+                tracing::warn!(
+                    error,
+                    "cannot reload the TLS certificates that Petrel uses to serve clusters; using the old ones"
+                );
             }
         }
     }

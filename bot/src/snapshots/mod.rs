@@ -15,17 +15,17 @@ const FRESH: Duration = Duration::from_secs(10);
 const RIGHTS_FRESH: Duration = Duration::from_secs(60);
 const RELEASES_FRESH: Duration = Duration::from_secs(20);
 const SCHEMAS_FRESH: Duration = Duration::from_secs(60);
-/// Maximum number of API versions in a file whose schemas Petrel reads. Each can need 50 MB of
-/// memory.
+/// Maximum number of API versions whose schemas Petrel reads for one manifest file. The schemas of
+/// one API version can need 50 MB of memory.
 const MAX_SCHEMAS: usize = 12;
 /// Maximum age of capacity forecasts, which take seconds to read and change slowly.
 const CAPACITY_FRESH: Duration = Duration::from_secs(600);
 
-/// A cluster, and the user whom Petrel impersonates there. Different users may see different
-/// objects.
+/// The key of a cache: a cluster, and the user whom Petrel impersonates there. Different users may
+/// see different objects.
 type SnapshotKey = (String, Option<KubernetesUser>);
 
-/// The cached state. Each function waits for a cluster no longer than `patience`, and returns
+/// Caches the state of clusters. Each method waits at most `patience` for a cluster, and returns
 /// `None` if there is no answer yet.
 #[derive(Clone, Default)]
 pub struct Snapshots {

@@ -165,7 +165,8 @@ async fn deliver(mut stream: impl AsyncRead + AsyncWrite + Unpin, text: &str) ->
 fn cloud_event(Sealed { seq, at, kind, line }: &Sealed, source: &str) -> String {
     let time = at.map(|at| format!(r#""time":"{at}","#)).unwrap_or_default();
     let (source, kind) = (serde_json::json!(source), serde_json::json!(format!("petrel.{kind}")));
-    // After a restore of a backup, other entries get the same numbers. Their ids must differ.
+    // Add a digest to the event's id, because new entries reuse sequence numbers after a backup is
+    // restored.
     let digest = hex::encode(&Sha256::digest(line)[..4]);
     format!(
         r#"{{"specversion":"1.0","id":"{seq}-{digest}","source":{source},"type":{kind},{time}"datacontenttype":"application/json","data":{line}}}"#

@@ -27,13 +27,15 @@ pub async fn work(app: App) {
 async fn post_regularly(app: &App) {
     let http = match reqwest::Client::builder().redirect(Policy::none()).build() {
         Ok(http) => http,
-        Err(error) => return tracing::error!(%error, "cannot post decisions about approvals"),
+        Err(error) => {
+            return tracing::error!(%error, "cannot create an HTTP client, so Petrel sends no approval callbacks");
+        }
     };
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     let mut posted = HashSet::new();
     while ticker.next().await {
         if let Err(error) = post_all(app, &http, &mut posted, Timestamp::now()).await {
-            tracing::warn!(%error, "could not read decisions about approvals; trying again");
+            tracing::warn!(%error, "could not read the pending approval callbacks; trying again");
         }
     }
 }
@@ -52,15 +54,15 @@ async fn post_all(
             Ok(()) => drop(posted.insert(request.id)),
             Err(error) => {
                 let error = format!("{error:#}");
-                tracing::warn!(request.id = %request.id, error, "could not post a decision; trying again");
+                tracing::warn!(request.id = %request.id, error, "could not send an approval callback; trying again");
             }
         }
     }
     Ok(())
 }
 
-/// Posts a decision. Does nothing if Petrel has posted it before, or if the request has no allowed
-/// callback URL.
+/// Posts the decision about a request to its callback URL, if it has an allowed one. Skips
+/// decisions that were already posted.
 async fn post(app: &App, http: &reqwest::Client, request: &Request) -> Result<()> {
     let address = request.plan.parameters["callback"].as_str();
     let Some(address) = address.and_then(|address| app.config.callbacks.allowed(address)) else {

@@ -32,7 +32,7 @@ pub fn public_keys(file: &Path) -> Result<Vec<String>> {
     Ok(signing_keys(file)?.iter().map(public_key).collect())
 }
 
-/// Reads all signing keys, newest first. The file has one key per line, as the key file of the
+/// Reads all signing keys, newest first. The file has one key per line, like the key file of the
 /// database. Fails if there is no key.
 fn signing_keys(file: &Path) -> Result<Vec<SigningKey>> {
     match fs::read_to_string(file) {
@@ -55,7 +55,7 @@ fn signing_keys(file: &Path) -> Result<Vec<SigningKey>> {
                 new.sync_all()
             };
             make().with_context(|| format!("cannot create the signing key {}", file.display()))?;
-            tracing::info!(file = %file.display(), public_key = public_key(&key), "created a signing key for checkpoints; store the public key in another place");
+            tracing::info!(file = %file.display(), public_key = public_key(&key), "created a signing key for checkpoints; keep a copy of the public key outside this machine");
             Ok(vec![key])
         }
         Err(error) => Err(error).with_context(|| format!("cannot read the signing key {}", file.display())),
@@ -106,8 +106,8 @@ pub fn test_write(folder: &Path) -> std::io::Result<()> {
 /// accepts no checkpoints of the old key.
 async fn record_new_key(ledger: &Ledger, key: &str, folder: &Path, now: Timestamp) -> Result<()> {
     let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|file| file.path());
-    // The names of checkpoint files begin with the position in the log, so the last one is the
-    // newest.
+    // The name of a checkpoint file begins with its position in the log, so the newest file sorts
+    // last.
     let newest = files.filter(|file| file.extension().is_some_and(|extension| extension == "json")).max();
     let before = newest.and_then(|file| read_one(&file).ok()).map(|checkpoint| checkpoint.key);
     if before.as_ref().is_some_and(|before| before != key) {
@@ -235,7 +235,8 @@ mod tests {
             every: Duration::from_secs(3600),
         };
         test_write(&audit.checkpoint_dir).unwrap();
-        // A file in place of the folder also stops root.
+        // Make writes fail by replacing the folder with a file. Removing permissions would not stop
+        // root.
         fs::write(&audit.checkpoint_dir, "").unwrap();
         assert!(test_write(&audit.checkpoint_dir).is_err());
 

@@ -1,4 +1,4 @@
-//! Applies changes of `[[cluster]]` without a restart, in `petrel.toml` and in the files that
+//! Reloads the `[[cluster]]` settings without a restart, from `petrel.toml` and from the files that
 //! `petrel cluster add` writes.
 
 use crate::{app::App, config::Config};
@@ -39,8 +39,8 @@ pub async fn work(app: App) {
     }
 }
 
-/// Counts the clusters that do not respond or do not let Petrel watch, for the metrics. People may
-/// not use a cluster for days, but healing always needs it.
+/// Updates the metric of clusters that do not respond or do not let Petrel watch. Healing does not
+/// work there, and without the metric nobody might notice for days.
 pub async fn count_unreachable(app: App) {
     let mut ticker = Ticker::new(ASK_EVERY, &app.stop);
     ticker.wait(ASK_EVERY);

@@ -28,7 +28,7 @@ use ledger::{
 use serde_json::json;
 use std::time::Duration;
 
-/// Duration of a process's claim on an event, for `Ledger::receive`. Longer than any command takes.
+/// How long a process's claim on an inbox event lasts. It is longer than any command takes.
 pub const LEASE: Duration = Duration::from_secs(60);
 
 /// Petrel tells the person to wait if a command takes longer than this.
@@ -80,10 +80,10 @@ pub fn spawn(app: &App, inbound: Inbound) {
     });
 }
 
-/// Releases an event for another attempt after a delay, which doubles each time. If this fails, the
-/// event becomes free when its claim expires.
+/// Releases an event for another attempt. The delay doubles with each attempt. If the release
+/// fails, the event becomes free when its claim expires.
 async fn put_back(app: &App, inbound: &Inbound, error: &LedgerError) {
-    tracing::warn!(inbox.id = %inbound.id, attempts = inbound.token, %error, "could not handle an event; trying again later");
+    tracing::warn!(inbox.id = %inbound.id, attempts = inbound.token, %error, "could not handle a command or click; trying again later");
     let wait = Duration::from_secs(1 << inbound.token.clamp(1, 6));
     if let Err(error) = app.ledger.put_back(inbound, wait).await {
         tracing::debug!(inbox.id = %inbound.id, %error, "could not release an event; its claim will expire");
@@ -95,14 +95,14 @@ pub async fn work(app: App) {
     let mut ticker = Ticker::new(RESCUE_EVERY, &app.stop);
     while ticker.next().await {
         let claimed = app.ledger.claim_inbox(&app.worker, LEASE, 16).await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "could not claim unhandled events; trying again");
+            tracing::warn!(%error, "could not fetch unhandled commands and clicks; trying again");
             Vec::new()
         });
         for inbound in claimed {
-            tracing::info!(inbox.id = %inbound.id, attempts = inbound.token, "took over an unhandled event");
+            tracing::info!(inbox.id = %inbound.id, attempts = inbound.token, "took over an unhandled command or click");
             let app = app.clone();
-            // Do not wait for the task. A slow cluster must not delay the other events until their
-            // claims expire.
+            // Handle each event in its own task. Otherwise a slow cluster could delay the other
+            // events until their claims expire.
             tokio::spawn(async move {
                 if let Err(error) = rescue(&app, &inbound).await {
                     put_back(&app, &inbound, &error).await;
@@ -130,7 +130,7 @@ async fn rescue(app: &App, inbound: &Inbound) -> Result<(), LedgerError> {
 /// Stops handling an event after too many attempts. Tells the person and writes a log entry.
 async fn give_up(app: &App, inbound: &Inbound) -> Result<(), LedgerError> {
     let why = format!("it could not be handled in {ATTEMPTS} attempts");
-    tracing::error!(inbox.id = %inbound.id, actor = %inbound.actor, place = %inbound.place, why, "stopped handling an event after too many attempts");
+    tracing::error!(inbox.id = %inbound.id, actor = %inbound.actor, place = %inbound.place, why, "gave up on a command or click after too many attempts");
     let card = Card {
         text: Some(format!(
             "Petrel tried {ATTEMPTS} times and gave up. Its log says why. Check `requests --by me` before you try again."
@@ -193,7 +193,7 @@ async fn attempt(app: &App, inbound: &Inbound) -> Result<Handled, LedgerError> {
             }
             Handled::Shown
         }
-        // The person clicked on the card, so the room already shows it.
+        // The person clicked on the request's card, so the room already shows that card.
         Reply::Request(_) if matches!(inbound.event, ChatEvent::Click { .. }) => Handled::Shown,
         Reply::Request(request) => {
             // Show the card in this room too, because the person may have typed a decision about a
@@ -203,7 +203,8 @@ async fn attempt(app: &App, inbound: &Inbound) -> Result<Handled, LedgerError> {
             }
             match request.ask.key == key(inbound) {
                 true => Handled::Shown,
-                // The card may be far up in the room, so confirm the decision.
+                // Confirm the decision privately, because the request's card may have scrolled out
+                // of view.
                 false => {
                     let labels = app.labels(&request.plan.target.cluster);
                     Handled::Private(draw::decided(&request, &labels))
@@ -286,7 +287,8 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
     // The buttons of an incident's card send the incident's id instead of a request's id.
     let about_incident =
         async |intervention| intervene(app, actor, IncidentId(request.0), &intervention, now).await;
-    // The gate refuses and records votes and cancellations of people who are not in the policy.
+    // Pass clicks of unknown people on to the gate too. The gate refuses their votes and
+    // cancellations, and records the attempt.
     match action {
         ButtonAction::Approve => vote(Verdict::Approve).await,
         ButtonAction::Deny => vote(Verdict::Deny).await,

@@ -1,4 +1,5 @@
-//! Runs inspections of clusters. One replica runs the scheduled ones, which have `every`.
+//! Runs inspections of clusters. Inspections with an `every` clause run on a schedule, in one
+//! replica.
 
 use super::outbox::NEWS;
 use crate::app::App;
@@ -33,7 +34,7 @@ pub async fn work(app: App) {
 
 async fn run_when_due(app: &App) {
     if let Err(error) = end_removed(&app.healer, Timestamp::now()).await {
-        tracing::warn!(%error, "could not end the findings of clusters that are no longer configured");
+        tracing::warn!(%error, "could not close the inspection findings of clusters that are no longer configured");
     }
     let mut done = LastRuns::new();
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
@@ -41,7 +42,7 @@ async fn run_when_due(app: &App) {
         let due = match due(app, &mut done, Utc::now()).await {
             Ok(due) => due,
             Err(error) => {
-                tracing::warn!(%error, "could not read the times of inspections; trying again");
+                tracing::warn!(%error, "could not check which inspections are due; trying again");
                 continue;
             }
         };
@@ -76,7 +77,8 @@ async fn due(
                 None => {
                     let results = latest(&app.healer, cluster.name()).await?;
                     let times = selection.names().into_iter().map(|name| Some(results.get(&name)?.at));
-                    // `None`, the smallest value, means that one of the checks has never run.
+                    // If a check has never run, its time is `None`, which is smaller than all other
+                    // times.
                     let oldest = times.min().flatten().map(|at| at.as_second());
                     oldest.and_then(|at| DateTime::from_timestamp(at, 0)).unwrap_or(now)
                 }
@@ -106,8 +108,8 @@ async fn run_and_tell(
     let Some(news) = inspection::news(name, &results) else { return Ok(()) };
     let mut card = Card { cluster: Some(draw::badge(name, cluster.labels())), ..news };
     if cluster.impersonates() {
-        // Omit the details. With impersonation, the cluster decides what each user may see, and it
-        // cannot decide that for a whole room.
+        // Omit the findings from the card. A cluster with impersonation decides for each user what
+        // they may see, and cannot decide that for a whole room.
         (card.fields, card.buttons) = (Vec::new(), Vec::new());
         card.text = Some("The findings have changed. The console shows them.".into());
     }

@@ -15,9 +15,8 @@ impl LastDrawn {
     /// Maximum number of remembered cards.
     const MAX_CARDS: usize = 10_000;
 
-    /// Returns the chat message if it already shows exactly this card. Returns `None` if another
-    /// replica has claimed the card since the last delivery, because it may have edited the
-    /// message.
+    /// Returns the id of the chat message if it already shows exactly this card. Returns `None` if
+    /// another replica may have edited the message since this worker's last delivery.
     pub fn message<'a>(&self, delivery: &'a Delivery, card: &Card) -> Option<&'a str> {
         let known = self.lock().get(&(delivery.card, delivery.place.clone())).copied();
         delivery.message.as_deref().filter(|_| known == Some((delivery.token - 1, digest(card))))

@@ -7,7 +7,7 @@ use crate::cards::{Card, Tone, draw};
 use actions::policy::Access;
 use actions::{catalogue, gate::Submitted};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Ask, Decision, EntryFilter, LedgerError, Related, Request, RequestId, Target, Ticker};
+use ledger::{Ask, Decision, EntryFilter, LedgerError, Request, RequestId, RequestOrigin, Target, Ticker};
 use serde_json::json;
 use std::{collections::HashSet, time::Duration};
 
@@ -42,12 +42,13 @@ pub async fn ask_all(app: &App, done: &mut HashSet<RequestId>, now: Timestamp) -
     Ok(())
 }
 
-/// Requests the change on the next cluster. Repeated calls create only one request, and none
-/// after the change has stopped.
+/// Requests the change on the next cluster, unless the audit log says that the rollout has stopped.
+/// Repeated calls create only one request.
 async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), LedgerError> {
     let Some(ask) = next(&request.ask, &format!("then {}", request.id)) else { return Ok(()) };
     let (place, cluster) = (ask.place.clone(), ask.target.cluster.clone());
-    // The reason for a failure can name objects of the next cluster.
+    // If the next request fails, its error can name objects of the next cluster. So readers of the
+    // error need access to both clusters.
     let here = Guard::request(request);
     let there =
         here.needs.iter().map(|access| Guard::from(Access { cluster: cluster.clone(), ..access.clone() }));
@@ -55,19 +56,20 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
     let (kind, id) = (Some(STOPPED.to_string()), Some(request.id));
     let filter = EntryFilter { request: id, kind, limit: 1, ..EntryFilter::default() };
     let why = if app.ledger.entries(&filter).await?.is_empty() {
-        let why = match app.gate.submit(ask, &Related::Nothing, now).await? {
+        let why = match app.gate.submit(ask, &RequestOrigin::Other, now).await? {
             Submitted::Request { request, .. } => match request.decision {
                 Decision::Refuse { reason, .. } => reason,
                 Decision::Allow { .. } | Decision::Needs { .. } => return Ok(()),
             },
-            Submitted::NoPlan(why) | Submitted::Nothing(why) => why,
+            Submitted::NotFound(why) | Submitted::NoPlan(why) | Submitted::NoChange(why) => why,
             Submitted::Refused(refusal) => refusal.to_string(),
         };
         // Leave out the reason, because all readers of the first request see this entry.
         app.ledger.record(STOPPED, "petrel", id, &json!({ "cluster": cluster }), now).await?;
         why
     } else {
-        // People see this text only if Petrel crashed before it posted the card.
+        // People see this fallback text only if Petrel crashed before it posted the card with the
+        // real reason.
         "Request the change there if it is still needed.".to_string()
     };
     tracing::info!(request.id = %request.id, cluster, why, "the change does not continue on the next cluster");
@@ -84,7 +86,8 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
     Ok(())
 }
 
-/// Returns the same request for the first cluster in `then`. The remaining clusters stay in `then`.
+/// Builds the same request for the next cluster, which is the first one in `then`. The remaining
+/// clusters stay in `then`.
 fn next(ask: &Ask, key: &str) -> Option<Ask> {
     let definition = catalogue::action(&ask.action)?.definition();
     let (parameter, then) = definition.given(catalogue::Kind::NextClusters, &ask.parameters)?;

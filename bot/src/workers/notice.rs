@@ -89,7 +89,7 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
             tell_approvers(app, &view, &key, &question).await?;
             tell_requester(app, request, &key, question).await?;
         }
-        // Requests never cause notices of these kinds.
+        // Requests never cause notices about incidents or inspections.
         Notice::Incidents | Notice::Inspections => {}
         Notice::Result if !is_awaited(app, &view).await? => {}
         Notice::Result => {
@@ -122,13 +122,14 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
     app.ledger.posted(due).await
 }
 
-/// Reports the unknown result of a request that Petrel cannot verify. Shows nothing from its row.
+/// Tells people that the result of a request is unknown, because Petrel cannot verify the request's
+/// database row. The message contains no data from that row.
 async fn post_unreadable(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
     let id = due.request;
     let card = draw::json(&Card {
         text: Some(format!(
-            "Its key is missing, or somebody changed it in the database. Petrel undoes nothing. Search \
-             Petrel's log for `{id}`, and check the target by hand."
+            "Its encryption key is missing, or somebody changed the request in the database. Petrel undoes \
+             nothing. Search Petrel's log for `{id}`, and check the target by hand."
         )),
         ..Card::titled(Tone::Urgent, format!("Petrel cannot finish request {}", id.short()))
     });
@@ -141,8 +142,8 @@ async fn post_unreadable(app: &App, due: &DueNotice) -> Result<(), LedgerError> 
     Ok(())
 }
 
-/// Whether the request appears on a card that the room already shows. Chats notify nobody about
-/// such an edit.
+/// Whether the request appears as an edit of a card that the room already shows. Chats notify
+/// nobody about edits.
 async fn is_edit(app: &App, request: &Request) -> Result<bool, LedgerError> {
     if request.revision > 1 {
         return Ok(true);
@@ -160,7 +161,8 @@ async fn is_awaited(app: &App, view: &RequestView) -> Result<bool, LedgerError> 
     if request.ask.actor.is_alert() {
         return Ok(false);
     }
-    // A drill that has caused its fault gets a report.
+    // A drill that has caused its fault needs no message about its result, because it gets a
+    // report.
     let has_report = matches!(request.state, RequestState::Succeeded | RequestState::RolledBack);
     if request.ask.action == "drill" && has_report {
         return Ok(false);
@@ -202,8 +204,8 @@ async fn tell_approvers(app: &App, view: &RequestView, key: &str, card: &Card) -
     Ok(())
 }
 
-/// Sends a direct message to the requester, unless the request comes from a room in Slack or
-/// Discord. That room shows the answer.
+/// Sends a direct message to the requester. Skips requests from Slack or Discord, where the
+/// requester sees the answer in the room.
 async fn tell_requester(app: &App, request: &Request, key: &str, card: Card) -> Result<(), LedgerError> {
     if request.ask.place.as_ref().is_some_and(|place| place.platform() != "console") {
         return Ok(());

@@ -24,10 +24,10 @@ const AFTER_ERROR: Duration = Duration::from_secs(5);
 /// Handles the `Operation` objects of a cluster, in one replica at a time.
 pub async fn work(app: App, cluster: String) {
     let lease = format!("operations {cluster}");
-    app.ledger.alone(&lease, &app.worker, app.stop.cancelled(), |_| look_regularly(&app, &cluster)).await;
+    app.ledger.alone(&lease, &app.worker, app.stop.cancelled(), |_| poll_regularly(&app, &cluster)).await;
 }
 
-async fn look_regularly(app: &App, cluster: &str) {
+async fn poll_regularly(app: &App, cluster: &str) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     let mut logged = None;
     while ticker.next().await {
@@ -71,8 +71,8 @@ async fn handle(app: &App, cluster: &Cluster, object: &Value) -> Result<()> {
     };
     let is_deleted = text("deletionTimestamp").is_some();
     let status = match Operation::read(object, cluster.name(), app.ledger.keys()) {
-        // Keep a final status. A refused object may have no stored request, and Petrel must not
-        // submit it again in its creator's name.
+        // Never change a final status. A refused object may have no stored request, and Petrel must
+        // not submit it again in its creator's name.
         _ if has_ended(object) => object["status"].clone(),
         Ok(operation) => follow(app, &operation, is_deleted).await?,
         Err(why) => ended("Invalid", &why),
@@ -119,7 +119,7 @@ async fn follow(app: &App, operation: &Operation, is_deleted: bool) -> Result<Va
         },
     };
     if is_deleted && !request.state.is_final() && request.cancel.is_none() {
-        // Petrel does not know who deleted the object.
+        // Cancel in Petrel's own name, because Petrel does not know who deleted the object.
         let why = Some("somebody deleted its Operation");
         app.ledger.cancel(request.id, &"petrel:operations".parse()?, None, why, now).await?;
     }

@@ -5,6 +5,7 @@
 //! room has a limit of concurrent deliveries, so that a slow room does not delay others.
 
 use super::last_drawn::LastDrawn;
+use crate::access::request_card_in;
 use crate::app::App;
 use crate::cards::{Card, Tone, draw, incident, request};
 use crate::interfaces::platform::{ChatPlatform, FailureKind, Undelivered};
@@ -27,8 +28,8 @@ const LEASE: Duration = Duration::from_secs(10);
 /// Timeout of a delivery. Shorter than [`LEASE`], so that the delivery ends before its claim.
 const DEADLINE: Duration = Duration::from_secs(8);
 const POLL: Duration = Duration::from_secs(1);
-/// Delay that batches database notifications into a single query. Every step of a run sends a
-/// notification, but most steps change no card on this platform.
+/// How long to collect database notifications before one query handles them all. Every step of a
+/// run sends a notification, but most steps change no card.
 const GATHER: Duration = Duration::from_millis(20);
 const PARALLEL: usize = 16;
 /// Maximum time that the worker pauses a room. If the platform demands a longer pause, it refuses
@@ -101,8 +102,8 @@ struct FinishedDelivery {
 struct BusyRooms {
     busy: HashMap<Place, u32>,
     paused: HashMap<Place, Instant>,
-    /// The time of the last delivery plus `CARD_RESTS`, the minimum time between two edits. The
-    /// delivered card may then be due again.
+    /// When the last delivered card may be edited again: the time of its delivery plus
+    /// `CARD_RESTS`.
     rested: Option<Instant>,
 }
 
@@ -192,7 +193,8 @@ async fn deliver(
         }
     };
     if let Err(error) = noted {
-        // The claim expires. The next delivery then finds the message and edits it.
+        // Only log the error. The claim will expire, and the next delivery then finds the message
+        // and edits it.
         tracing::warn!(card.id = %delivery.card, %error, "could not store the outcome of a delivery; delivering again");
     }
     pause
@@ -217,7 +219,8 @@ async fn failed(app: &App, delivery: &Delivery, undelivered: Undelivered) -> Res
         return app.ledger.postponed(delivery, after.unwrap_or(POLL)).await;
     }
     let key = delivery.key.as_deref().unwrap_or_default();
-    // "Still looking" must not arrive after the answer that it announces.
+    // Do not retry a placeholder such as "Still looking", because it could arrive after the real
+    // answer.
     if kind == FailureKind::Closed
         || kind == FailureKind::Blocked && key.starts_with(NEWS)
         || delivery.is_progress()
@@ -249,7 +252,7 @@ async fn failed(app: &App, delivery: &Delivery, undelivered: Undelivered) -> Res
 /// Sends a message directly to the requester if the room of the request cannot receive it. This
 /// happens if somebody types `/petrel` in a conversation that the app has not joined. Idempotent.
 async fn tell_requester(app: &App, delivery: &Delivery) -> Result<(), LedgerError> {
-    let (Some(key), CardSubject::Said(card), None) = (&delivery.key, &delivery.subject, &delivery.only_for)
+    let (Some(key), CardSubject::Fixed(card), None) = (&delivery.key, &delivery.subject, &delivery.only_for)
     else {
         return Ok(());
     };
@@ -267,11 +270,15 @@ async fn tell_requester(app: &App, delivery: &Delivery) -> Result<(), LedgerErro
 
 async fn draw_card(app: &App, delivery: &Delivery) -> Result<Card, String> {
     let card = match &delivery.subject {
-        CardSubject::Said(said) => draw_said(app, said).await,
+        CardSubject::Fixed(content) => draw_fixed(app, content).await,
         CardSubject::Request(id) => {
             let view = app.ledger.view(*id).await.map_err(|error| error.to_string())?;
             let view = view.ok_or("its request does not exist")?;
-            Ok(request::with_picture(app, &view, Timestamp::now()).await)
+            let card = request::with_picture(app, &view, Timestamp::now()).await;
+            Ok(match delivery.only_for {
+                None => request_card_in(&delivery.place, &view.request, card),
+                Some(_) => card,
+            })
         }
         CardSubject::Incident(id) => {
             let card = incident::incident(app, *id, false, Timestamp::now()).await;
@@ -282,22 +289,22 @@ async fn draw_card(app: &App, delivery: &Delivery) -> Result<Card, String> {
     match (&delivery.only_for, &delivery.subject) {
         (None, _) => Ok(app.card_in(&delivery.place, card, Timestamp::now())),
         // A stored card was drawn for its recipient, so it needs no filtering.
-        (Some(_), CardSubject::Said(_)) => Ok(card),
+        (Some(_), CardSubject::Fixed(_)) => Ok(card),
         (Some(actor), _) => personal(app, actor, card).await,
     }
 }
 
 /// Draws a message from the ledger: a notice of healing, the message of a run, or a stored card.
-async fn draw_said(app: &App, said: &Value) -> Result<Card, String> {
-    if let Ok(notice) = serde_json::from_value(said.clone()) {
+async fn draw_fixed(app: &App, content: &Value) -> Result<Card, String> {
+    if let Ok(notice) = serde_json::from_value(content.clone()) {
         return Ok(draw::notice(&notice, |cluster| app.labels(cluster)));
     }
-    if let Ok(RunMessage { told_by, text }) = serde_json::from_value(said.clone()) {
+    if let Ok(RunMessage { told_by, text }) = serde_json::from_value(content.clone()) {
         let view = app.ledger.view(told_by).await.map_err(|error| error.to_string())?;
         let request = view.ok_or("its request does not exist")?.request;
-        return Ok(draw::told(&request, &app.labels(&request.plan.target.cluster), text));
+        return Ok(draw::told(&request, &app.labels(&request.plan.target.cluster), &text));
     }
-    serde_json::from_value(said.clone()).map_err(|error| error.to_string())
+    serde_json::from_value(content.clone()).map_err(|error| error.to_string())
 }
 
 /// Returns a card without the parts that this person may not see.

@@ -26,12 +26,14 @@ async fn prune_regularly(app: &App) {
     while ticker.next().await {
         rotate_events(app).await;
         if let Err(error) = app.ledger.record_strangers(Timestamp::now()).await {
-            tracing::warn!(%error, "could not record refused attempts of unknown people; trying again in an hour");
+            tracing::warn!(%error, "could not write refused attempts by unknown users to the audit log; trying again in an hour");
         }
         match prune(app, Timestamp::now()).await {
             Ok(0) => {}
-            Ok(deleted) => tracing::info!(deleted, "deleted old chat rows"),
-            Err(error) => tracing::warn!(%error, "could not delete old chat rows; trying again in an hour"),
+            Ok(deleted) => tracing::info!(deleted, "deleted expired database rows"),
+            Err(error) => {
+                tracing::warn!(%error, "could not delete expired database rows; trying again in an hour")
+            }
         }
     }
 }

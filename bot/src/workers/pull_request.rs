@@ -31,7 +31,8 @@ async fn look(app: &App, merge: &Actor, now: Timestamp) -> Result<(), LedgerErro
             }
         };
         let state = pull.state;
-        // Do not store the merge yet, so that the pull request is checked again.
+        // Flux does not have the merged commit yet. Do not record the merge, so that Petrel checks
+        // the pull request again later.
         if let Some(merged_at) = merged_at
             && let Some(view) = app.ledger.view(id).await?
             && view.request.plan.temporary_until(&view.steps).is_some()
@@ -40,7 +41,8 @@ async fn look(app: &App, merge: &Actor, now: Timestamp) -> Result<(), LedgerErro
         {
             continue;
         }
-        // Store the state first, because the run reads it before it undoes the change.
+        // Store the state of the pull request first, because the run reads it before undoing the
+        // temporary change.
         app.ledger.keep_pull_request(id, &PullRequest { state, ..known }, merge.as_str(), now).await?;
         let view = app.ledger.view(id).await?;
         let is_in_effect = view.is_some_and(|view| view.request.plan.temporary_until(&view.steps).is_some());

@@ -21,7 +21,7 @@ pub async fn work(app: App) {
         let refused: Vec<_> = files.into_iter().filter_map(|(what, why)| Some((what, why?))).collect();
         for (what, why) in refused.iter().filter(|file| before.contains(file)) {
             if let Err(error) = tell(&app, what, why).await {
-                tracing::warn!(%error, what, "could not tell people about errors in a file; trying again");
+                tracing::warn!(%error, what, "could not notify people about errors in the policy or rules; trying again");
             }
         }
         before = refused;

@@ -9,21 +9,23 @@ use crate::app::App;
 use crate::cards::{Card, Tone, draw};
 use crate::commands::answer::answer_line;
 use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
-use crate::commands::line::{ask_from_machine, guard};
+use crate::commands::line::{ask_without_room, guard};
 use crate::commands::reply::Reply;
 use crate::config::Scheduled;
 use actions::gate::{Explanation, Submitted};
 use actions::secret::hide_typed;
 use chrono::{DateTime, TimeDelta, Utc};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Actor, Decided, LedgerError, Related, Request, RequestFilter, RequestId, RequestState, Ticker};
+use ledger::{
+    Actor, Decided, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState, Ticker,
+};
 use std::{collections::HashMap, time::Duration};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How late a missed scheduled command may still run. Petrel runs only the newest missed command.
 const GRACE: TimeDelta = TimeDelta::minutes(30);
-/// For this long, Petrel does not repeat a denied or cancelled request. For the same time, a new
-/// request reuses the card of an expired one.
+/// After a scheduled request is denied or cancelled, Petrel waits this long before repeating it.
+/// Within the same time, a new request reuses the card of an expired one.
 const REPEAT_COOLDOWN: SignedDuration = SignedDuration::from_hours(24);
 /// Maximum number of earlier requests for the same action and target that Petrel reads.
 const MAX_EARLIER_REQUESTS: u32 = 20;
@@ -51,8 +53,8 @@ async fn run_when_due(app: &App) {
     }
 }
 
-/// Returns the newest scheduled time that is due. Adds the jitter, and skips times up to `done` and
-/// times that are too old.
+/// Returns the newest scheduled time that is due, allowing for its jitter. Skips times that are too
+/// old or were already handled (up to `done`).
 fn due(scheduled: &Scheduled, now: DateTime<Utc>, done: Option<DateTime<Utc>>) -> Option<DateTime<Utc>> {
     let jitter = TimeDelta::from_std(scheduled.jitter).unwrap_or(TimeDelta::MAX);
     let oldest = now.checked_sub_signed(GRACE).and_then(|time| time.checked_sub_signed(jitter))?;
@@ -77,11 +79,11 @@ fn delay(name: &str, time: DateTime<Utc>, jitter: Duration) -> TimeDelta {
 
 #[derive(Debug, PartialEq)]
 enum ScheduleAction<'a> {
-    /// Makes no request, for this reason.
+    /// Makes no request. The value is the reason.
     Skip(&'static str),
     /// Makes a new request.
     Ask,
-    /// Makes a new request if the plan differs. It replaces the given request on its card.
+    /// Replaces this earlier request on its card with a new request, if the plan has changed.
     Renew(&'a Request),
 }
 
@@ -133,14 +135,15 @@ pub async fn run(
         ..RequestFilter::default()
     };
     let earlier = app.ledger.requests(&filter).await?;
-    // Show the card again, because the replica that made the request may have died before.
+    // If the request already exists, show its card again. The replica that made the request may
+    // have died before showing it.
     if let Some(request) = earlier.iter().find(|request| request.ask.key == key) {
         if request.state != RequestState::Refused {
             show(app, scheduled, request, &earlier, now).await?;
         }
         return Ok(());
     }
-    let mut ask = ask_from_machine(&scheduled.actor, key, line);
+    let mut ask = ask_without_room(&scheduled.actor, key, line);
     ask.why = ask.why.or_else(|| Some(format!("schedule {}", scheduled.name)));
     let renewed = match next(&earlier, &scheduled.actor, now) {
         ScheduleAction::Skip(why) => {
@@ -153,22 +156,22 @@ pub async fn run(
     if let Some(old) = renewed.filter(|old| old.state == RequestState::Awaiting) {
         match app.gate.explain(&ask, now).await? {
             Explanation::Decided(plan, _) if plan.summary != old.plan.summary => {}
-            // Keep the old request until it expires.
+            // There is no different plan, so keep the old request until it expires.
             Explanation::Decided(..) | Explanation::Refused(_) | Explanation::NoPlan(_) => return Ok(()),
         }
     }
-    let related = renewed.map_or(Related::Nothing, |old| Related::Replaces(old.id));
-    match app.gate.submit(ask, &related, now).await? {
+    let origin = renewed.map_or(RequestOrigin::Other, |old| RequestOrigin::Renewal(old.id));
+    match app.gate.submit(ask, &origin, now).await? {
         Submitted::Request { request, .. } if request.state == RequestState::Refused => {
             let why = request.note.unwrap_or_default();
             not_run(app, scheduled, &format!("{why} Change the policy or the schedule."), now).await
         }
         Submitted::Request { request, .. } => show(app, scheduled, &request, &earlier, now).await,
-        Submitted::Nothing(why) => {
+        Submitted::NoChange(why) => {
             tracing::info!(why, schedule = scheduled.name, "a scheduled command has nothing to do");
             Ok(())
         }
-        Submitted::NoPlan(why) => not_run(app, scheduled, &why, now).await,
+        Submitted::NotFound(why) | Submitted::NoPlan(why) => not_run(app, scheduled, &why, now).await,
         Submitted::Refused(refusal) => not_run(app, scheduled, &refusal.to_string(), now).await,
     }
 }

@@ -27,7 +27,7 @@ use bot::{
     workers::outbox,
 };
 use jiff::Timestamp;
-use ledger::{ObjectRef, PatchKind, Place, Plan, Related, Request, RequestId, Step, testing};
+use ledger::{ObjectRef, PatchKind, Place, Plan, Request, RequestId, RequestOrigin, Step, testing};
 use serde_json::json;
 use std::sync::Arc;
 
@@ -134,7 +134,7 @@ async fn readers_of_an_answer_need_the_rights_for_everything_in_it() {
     let (ask, shown) = (testing::ask("checkout"), testing::shown(&plan));
     let request =
         Request::new(RequestId::new(), ask, shown, testing::needs(1), "test".into(), Timestamp::now());
-    env.app.ledger.submit(&request, &plan, &[], &Related::Nothing).await.unwrap();
+    env.app.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
     let guard = env.answer("ann", "history deploy/checkout", &["(1)"]).await.guard;
     assert!(guard.needs.iter().any(|access| access.scope == Scope::of(Some("payroll"))), "{guard:?}");
     // Bob may read this request only because he may approve it.
@@ -236,7 +236,7 @@ async fn a_form_in_slack_checks_the_name_of_a_cluster_only_for_readers_of_the_re
     let policy = POLICY.replace("\"api:eve\"", "\"slack:T1:UEVE\"");
     let app = environment::app(environment::ledger("access_form").await, config, &policy);
     let request = testing::request("checkout", testing::needs(1));
-    app.ledger.submit(&request, &testing::plan("checkout"), &[], &Related::Nothing).await.unwrap();
+    app.ledger.submit(&request, &testing::plan("checkout"), &[], &RequestOrigin::Other).await.unwrap();
     let (request, digest) = (request.id, request.digest);
     let button =
         ButtonToken { button: "approve".into(), request, digest, wants_reason: false, wants_typed: true };

@@ -79,7 +79,7 @@ impl Console {
     pub async fn request(&self, why: &str) -> Request {
         let plan = Plan {
             diff: format!("-old\n+{HOSTILE}\n"),
-            blast: Blast { notes: vec![HOSTILE.into()], ..Blast::default() },
+            blast: BlastRadius { notes: vec![HOSTILE.into()], ..BlastRadius::default() },
             ..testing::plan("checkout")
         };
         let line = format!("scale deploy/checkout 6 --why \"{why}\"");
@@ -88,7 +88,7 @@ impl Console {
         let quorum = Quorum { within_s: 3_600, ..testing::quorum(1) };
         let (shown, decision) = (testing::shown(&plan), Decision::Needs { rule: "prod".into(), quorum });
         let request = Request::new(RequestId::new(), ask, shown, decision, "test".into(), Timestamp::now());
-        self.app.ledger.submit(&request, &plan, &[], &Related::Nothing).await.unwrap();
+        self.app.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
         request
     }
 }

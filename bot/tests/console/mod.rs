@@ -201,6 +201,17 @@ async fn people_see_only_the_buttons_that_work_for_them() {
 }
 
 #[tokio::test]
+async fn an_approver_reads_the_impact_and_the_warnings_before_the_button() {
+    let console = Console::new("console_order").await;
+    let (bob, request) = (console.sign_in("bob").await, console.request("stale cache").await);
+    for (page, button) in [("", "data-button=\"approve\""), ("/passkey", "You have no passkey yet")] {
+        let page = bob.get(&format!("/requests/{}{page}", request.id)).await.text;
+        let place = |text: &str| page.find(text).expect(&page);
+        assert!(place(">Impact") < place(">Warning") && place(">Warning") < place(button), "{page}");
+    }
+}
+
+#[tokio::test]
 async fn a_denial_shows_its_reason() {
     let console = Console::new("console_deny").await;
     let bob = console.sign_in("bob").await;

@@ -138,7 +138,8 @@ async fn a_cookie_needs_the_row_of_a_browser_session_of_its_person() {
         let session = Session { actor, groups: Vec::new(), expires, token };
         console.app.ledger.begin_session(id, &session).await.unwrap();
     }
-    // The holder of a token can compute a cookie for any id.
+    // Anybody who has a person's token can sign a cookie with any session id. The server must
+    // accept the cookie only if the session belongs to that person.
     let key = digest::digest(&digest::SHA256, b"token-of-ann-0123456789");
     let (key, until) = (hmac::Key::new(hmac::HMAC_SHA256, key.as_ref()), expires.as_second());
     for (id, is_accepted) in [("own", true), ("none", false), ("other", false), ("terminal", false)] {

@@ -41,7 +41,7 @@ fn a_reason_in_a_body_cannot_change_the_command() {
         };
         let Ok(grammar::ParsedCommand::Ask(plain)) = grammar::parse(&line, &context) else { return };
         let Some(why) = body.why.filter(|_| plain.why.is_none()) else { return };
-        // Whatever the reason contains, it must not change other parts of the request.
+        // No text in `--why` may change other parts of the request.
         if let Ok(grammar::ParsedCommand::Ask(ask)) =
             grammar::parse(&grammar::with_option(&line, "why", &why), &context)
         {

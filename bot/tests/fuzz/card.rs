@@ -32,7 +32,7 @@ fn assert_harmless(html: &str) {
         let (tag, _) = tag.split_once('>').unwrap_or_else(|| panic!("an open tag: {tag:?}"));
         let name = tag.trim_start_matches('/').split(' ').next().unwrap_or_default();
         assert!(TAGS.contains(&name), "<{tag}> in {html}");
-        // The text outside quotation marks contains the names of the attributes.
+        // Check the names of the attributes, which are the text outside quotation marks.
         for attributes in tag.split('"').step_by(2) {
             let handler =
                 attributes.split_whitespace().any(|word| word.to_ascii_lowercase().starts_with("on"));

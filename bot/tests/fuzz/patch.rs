@@ -62,7 +62,7 @@ fn any_patch_is_applied_or_refused_with_a_status() {
             match status {
                 200 => assert_eq!(body["metadata"]["name"], "app", "{kind} {text:?}"),
                 400..500 => assert_eq!(body["code"], status, "{kind} {text:?}"),
-                // A real API server also returns this error.
+                // A real API server also returns status 500 for an error about a merge key.
                 500 if body.to_string().contains("declared merge key") => {}
                 _ => panic!("{kind} {text:?}: {status} {body}"),
             }

@@ -172,7 +172,7 @@ fn assert_fits(message: &Message) {
                     assert!(button["action_id"].as_str().unwrap().len() <= 255);
                 }
             }
-            // Slack does not interpret markup in these texts.
+            // Slack does not interpret markup in `rich_text` blocks.
             "rich_text" => {
                 let elements = block["elements"][0]["elements"].as_array().unwrap();
                 elements.iter().for_each(|element| between(element, 3000));

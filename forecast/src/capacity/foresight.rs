@@ -12,8 +12,8 @@ const SLOT: Duration = Duration::from_secs(300);
 /// An autoscaler's minimum falls only if it can stay lower for this long.
 /// Otherwise a short dip in the load would stop pods and start them again.
 const HOLD: Duration = Duration::from_secs(1800);
-/// The utilisation of pods at the forecast load, as a fraction of their requests. It includes no
-/// reserve, because the plan already uses a high quantile of the forecast ([`CONFIDENCE`]).
+/// The planned utilisation of pods at the forecast load, as a fraction of their requests. No
+/// reserve is needed, because the plan uses a high quantile of the forecast ([`CONFIDENCE`]).
 pub(super) const FULL: f64 = 1.0;
 /// The quantile of the load forecast that the minimum must be able to serve.
 pub const CONFIDENCE: f64 = 0.95;
@@ -31,9 +31,8 @@ pub(super) fn needed_now(path: ArrayView1<'_, f64>, step: Duration, pod: &Replic
     pod.needed(Path::new(path, step).most(0.0, reaction(pod).as_secs_f64()), FULL)
 }
 
-/// Plans the autoscaler's minimum until `until`, and returns only its changes. `path[0]` is the
-/// current load. In each `SLOT`, the minimum covers the highest load of that slot and of the time
-/// that new pods need after it. The minimum is never below `least`.
+/// Plans when to change the autoscaler's minimum, which is never below `least`. `path` is the
+/// expected load, starting now. The minimum rises early enough for new pods to be ready in time.
 pub fn floors<'a>(
     path: impl Into<ArrayView1<'a, f64>>,
     step: Duration,
@@ -131,8 +130,8 @@ mod tests {
         let floors = floors(&path, MINUTES, &pod(900), 1, MINUTES * 99);
         let (first, last) = (floors[0], floors[floors.len() - 1]);
         assert_eq!((first.replicas, last.replicas), (4, 12), "{floors:?}");
-        // The load rises at step 50, and pods need three steps to start. The minimum rises earlier
-        // still, because it covers the highest need of the next half hour.
+        // The load rises at step 50, and pods need three steps to start. The minimum rises before
+        // step 47, because it covers the highest load of the next half hour.
         assert!((MINUTES * 39..=MINUTES * 46).contains(&last.at), "{floors:?}");
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// A forecast with a larger error in its backtest may not control an autoscaler's minimum.
 pub const MAX_MAPE: f64 = 0.15;
-/// A forecast may not control an autoscaler's minimum if its 95 % interval contained less than this
+/// A forecast may control an autoscaler's minimum only if its 95 % interval contained at least this
 /// share of the actual values.
 pub const LEAST_COVERAGE: f64 = 0.85;
 /// Range of target utilisations that can be proposed, in percent.
@@ -47,8 +47,8 @@ pub struct HpaInput<'a> {
 
 #[derive(Debug, Clone)]
 pub struct Proposal {
-    /// Why the autoscaler's minimum does not follow the forecast. If this is set, `proposed` is the
-    /// current autoscaler, or a purely reactive one if the workload has none.
+    /// Why the autoscaler's minimum does not follow the forecast. If set, the proposal is to keep
+    /// the current autoscaler. A workload without one gets an autoscaler with a fixed minimum.
     pub keep: Option<ReasonToKeep>,
     /// The accuracy of the forecast in its backtest.
     pub record: Option<BacktestAccuracy>,
@@ -62,10 +62,10 @@ pub struct Proposal {
     pub schedule: Vec<ScheduledMinimum>,
     /// Number of replicas needed to serve the load until pods that start now are ready.
     pub needed_now: u32,
-    /// Both autoscalers, simulated on the newest part of the history.
-    /// The forecasts in this simulation use only earlier values.
+    /// The current and the proposed autoscaler, simulated on the newest part of the history. The
+    /// forecasts in this simulation use only earlier values.
     pub past: Comparison,
-    /// Both autoscalers, simulated on the forecast load.
+    /// The current and the proposed autoscaler, simulated on the forecast load.
     pub expected: Comparison,
 }
 
@@ -108,7 +108,7 @@ pub enum ReasonToKeep {
         /// The mean absolute percentage error, or the weighted error if the load was ever zero.
         mape: f64,
     },
-    #[error("the 95 % interval contained only {:.0} % of the outcomes", coverage * 100.0)]
+    #[error("the forecast's 95 % interval contained only {:.0} % of the actual values in the backtest", coverage * 100.0)]
     Overconfident {
         /// Share of actual values inside the 95 % interval.
         coverage: f64,
@@ -238,8 +238,8 @@ fn reactive(question: &HpaInput<'_>, demand: &Series, step: Duration, needed_now
     )
 }
 
-/// Returns the highest target utilisation that a reactive autoscaler can have. It must leave enough
-/// reserve for 99 % of the load increases that happen before new pods are ready.
+/// Returns the highest safe target utilisation for an autoscaler that does not use a forecast. The
+/// spare capacity must absorb 99 % of the load increases until new pods are ready.
 fn steepest(demand: &Series, step: Duration, pod: &Replica) -> u32 {
     let values = demand.values();
     let usual = median(values.iter().copied().filter(|v| v.is_finite()));
@@ -270,15 +270,15 @@ impl RecentLoad<'_> {
             .pod
             .needed(begin, f64::from(spec.target.max(1)) / 100.0)
             .clamp(spec.min.min(spec.max), spec.max);
-        // Equal limits mean that there is no autoscaler, so the number of replicas is constant.
+        // If `min` equals `max`, there is no autoscaler, and the number of replicas is constant.
         let replicas = if spec.min == spec.max { self.replicas } else { replicas };
         replay(load, self.step, &self.pod, spec, floors, replicas)
     }
 }
 
-/// Returns the best target utilisation. Targets that improve on the current autoscaler come first.
-/// Among them, the shortest shortage wins, and then the lowest cost. All shortages that are no
-/// longer than the current one count as equal.
+/// Returns the best target utilisation. Prefers targets that improve on the current autoscaler,
+/// then shorter shortages of pods, then lower cost. Shortages count only if they are longer than
+/// with the current autoscaler.
 fn cheapest(
     before: &RecentLoad<'_>,
     proposed: &Autoscaler,
@@ -322,8 +322,9 @@ fn most(proposed: &Autoscaler, ahead: &Array1<f64>, schedule: &[ScheduledMinimum
     foreseen.max(floors).max(proposed.max).max(proposed.min)
 }
 
-/// Simulates both autoscalers on equally likely load scenarios. Each scenario follows one quantile
-/// of the forecast throughout, because a forecast that is too low or too high usually stays so.
+/// Simulates the current and the proposed autoscaler on equally likely load scenarios. Each
+/// scenario follows one quantile of the forecast throughout, because a forecast that is too low or
+/// too high usually stays so.
 fn expected(
     forecast: &Option<Forecast>,
     past: &Array1<f64>,

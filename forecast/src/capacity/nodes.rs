@@ -89,8 +89,8 @@ fn fits(shape: &NodeCapacity, (used, pods): &(Size, u32), size: &Size) -> bool {
         && used.memory + size.memory.max(0.0) <= shape.free.memory
 }
 
-/// Returns how many nodes to spread evenly over `zones` so that `needed` nodes survive a failure.
-/// The failure takes the largest zone and one more node, or only one node if there is one zone.
+/// Returns how many nodes to spread over `zones` so that `needed` nodes survive the loss of the
+/// largest zone and one more node. With a single zone, plans only for the loss of one node.
 pub fn with_headroom(needed: u32, zones: u32) -> u32 {
     if needed == 0 {
         return 0;
@@ -153,8 +153,8 @@ impl Growth {
         let slopes: Array1<f64> = pairs.map(|(i, j)| (peaks[j] - peaks[i]) / (j - i) as f64).collect();
         let slope = median(slopes.iter().copied());
         let level = median((0..count).map(|i| peaks[i] + slope * (count - 1 - i) as f64));
-        // The rank of the upper confidence limit among the sorted slopes,
-        // by the normal approximation of Kendall's S.
+        // Compute which of the sorted slopes is the upper confidence limit, with the normal
+        // approximation of Kendall's S statistic.
         let n = count as f64;
         let deviation = (n * (n - 1.0) * (2.0 * n + 5.0) / 18.0).sqrt();
         let pairs = slopes.len() as f64;
@@ -163,8 +163,8 @@ impl Growth {
         Some(Growth { level: level * unit, slope: slope * unit, slope90, slope975, days: count })
     }
 
-    /// Returns the days until usage reaches `capacity`, for three growth rates: `slope`, `slope90`
-    /// and `slope975`. `None` means more than a year.
+    /// Returns the days until usage reaches `capacity`: at the typical growth rate, and at its 90 %
+    /// and 97.5 % confidence limits. `None` means more than a year.
     pub fn runs_out(&self, capacity: f64) -> [Option<f64>; 3] {
         [self.slope, self.slope90, self.slope975].map(|slope| {
             let room = capacity - self.level;
@@ -176,8 +176,8 @@ impl Growth {
         })
     }
 
-    /// Returns the factor by which usage grows during `after`, at a daily growth of `slope90`. The
-    /// factor is at least 1.
+    /// Returns the factor by which usage grows within the time `after`, at least 1. Assumes the
+    /// pessimistic growth rate `slope90`.
     pub fn factor(&self, after: Duration) -> f64 {
         let grown = self.level + self.slope90 * after.as_secs_f64() / 86_400.0;
         let factor = grown / self.level;
@@ -220,7 +220,8 @@ mod tests {
     fn headroom_survives_the_loss_of_a_zone_and_a_node() {
         assert_eq!(with_headroom(0, 3), 0);
         assert_eq!(with_headroom(5, 1), 6);
-        // With 11 nodes in three zones, the largest zone has 4 nodes, and 11 - 4 - 1 = 6.
+        // Of 11 nodes in three zones, 6 survive the loss of the largest zone (4 nodes) and of one
+        // more node.
         assert_eq!(with_headroom(6, 3), 11);
         // Three nodes in two zones are too few: losing the zone with two nodes and one more node
         // would leave none.

@@ -103,9 +103,9 @@ impl Relation {
 /// A negative usage per replica is impossible, so it becomes zero.
 fn least_squares(samples: &Array2<f64>, weights: &Array1<f64>) -> Array1<f64> {
     let mut weighted = samples * &weights.mapv(f64::sqrt).insert_axis(Axis(1));
-    // If the number of replicas is proportional to the load, the regression cannot tell which of
-    // the two causes the usage. To favour the load, add a sample with a tiny weight in which an
-    // idle replica uses nothing.
+    // If replicas grow in proportion to the load, the regression cannot tell whether load or
+    // replicas cause the usage. Attribute it to the load: add a sample with a tiny weight in which
+    // an idle replica uses nothing.
     let faint = (1e-9 * samples.nrows() as f64).sqrt();
     weighted.push_row(aview1(&[0.0, faint, 0.0])).expect("three columns");
     let fit = |columns: usize| {

@@ -29,8 +29,8 @@ fn the_ratio_is_rounded_up_and_a_tenth_is_tolerated() {
 
 #[test]
 fn pods_that_start_count_as_idle_when_scaling_up() {
-    // Five of ten pods are ready, at twice the target.
-    // The other pods count as idle, so the ratio is 1 and the number of replicas stays the same.
+    // Five of ten pods are ready, at twice the target utilisation. The other five count as idle, so
+    // the mean equals the target and the number of replicas stays the same.
     assert_eq!(recommend(10, 5, 2.0), 10);
     assert_eq!(recommend(10, 5, 3.0), 15);
     assert_eq!(recommend(10, 5, 0.5), 3, "scaling down counts only ready pods");

@@ -85,8 +85,8 @@ impl Histogram {
         self.most = self.most.max(used);
     }
 
-    /// Records an out-of-memory kill. `used` is the memory usage or limit at that time. Adds a
-    /// sample above `used`, as an estimate of the memory that the container needed.
+    /// Records an out-of-memory kill at a memory usage of `used`. The container needed more than
+    /// that, so the recorded sample is higher.
     pub fn out_of_memory(&mut self, used: f64, age: Duration) {
         self.add((used * BUMP).max(used + BUMP_BYTES), age);
     }
@@ -139,10 +139,10 @@ pub struct SizeAdvice {
 /// Petrel recommends nothing if the history is shorter than this.
 pub const MIN_HISTORY: Duration = Duration::from_secs(24 * 3600);
 
-/// Recommends a request and a limit. Returns `None` if the history is shorter than a day.
-/// `now` is the current `(request, limit)` of the container.
-/// A CPU limit keeps its ratio to the request, as in the recommender.
-/// A memory limit is above the highest usage. The request is never below `least`.
+/// Recommends a request of at least `least`, and a limit. `now` is the container's current
+/// `(request, limit)`. Returns `None` if the history is shorter than a day.
+///
+/// A CPU limit keeps its ratio to the request. A memory limit is above the highest usage.
 pub fn advise(seen: &Histogram, now: (Option<f64>, Option<f64>), least: f64) -> Option<SizeAdvice> {
     if seen.oldest < MIN_HISTORY || seen.total < EPSILON {
         return None;
@@ -150,8 +150,8 @@ pub fn advise(seen: &Histogram, now: (Option<f64>, Option<f64>), least: f64) -> 
     let days = seen.oldest.as_secs_f64() / 86_400.0;
     let with_margin = |share: f64| (seen.percentile(share) * MARGIN).max(least);
     let request = with_margin(seen.resource.percentile());
-    // The confidence interval of the recommender. With one day of history, the upper bound is twice
-    // the 95th percentile with its margin. With a week, it is 8/7 of that value.
+    // Compute the confidence interval as the Vertical Pod Autoscaler does. It narrows as the
+    // history grows: the factor of the upper bound is 2 after one day, and 8/7 after a week.
     let upper = (with_margin(0.95) * (1.0 + 1.0 / days)).max(request);
     let lower = (with_margin(0.5) * (1.0 + 0.001 / days).powi(-2)).min(request);
     let limit = match (seen.resource, now) {

@@ -61,8 +61,8 @@ pub enum Outside {
     Slow { took: Duration, most: Duration },
 }
 
-/// The relative error of a single moment is limited to this,
-/// so that a moment with little load does not dominate the mean.
+/// The maximum relative error of a single sample. Without this limit, a sample with little load
+/// could dominate the mean error.
 const MAX_ERROR: f64 = 10.0;
 
 /// Returns the forecast value `offset` seconds after the first one. Interpolates between values.
@@ -72,13 +72,13 @@ pub fn foreseen<'a>(mean: impl Into<ArrayView1<'a, f64>>, step: Duration, offset
     let place = (offset / step.as_secs_f64()).max(0.0);
     let (left, part) = (place.floor(), place.fract());
     let value = |index: f64| mean.get(index as usize).copied().unwrap_or(f64::NAN);
-    // After the last value there is nothing to interpolate with.
+    // Do not interpolate at the exact time of a value, because the last value has no successor.
     if part == 0.0 { value(left) } else { value(left) * (1.0 - part) + value(left + 1.0) * part }
 }
 
-/// Compares the actual load (`came`) with the forecast (`foreseen`).
-/// `held` is the capacity of the ready pods. The values of all three are for the same times,
-/// one step apart. Times with a missing value are ignored.
+/// Compares the actual load (`came`) with the forecast (`foreseen`) and with the capacity of the
+/// ready pods (`held`). All three series must cover the same times. Ignores times with a missing
+/// value.
 pub fn compare<'a>(
     foreseen: impl Into<ArrayView1<'a, f64>>,
     came: impl Into<ArrayView1<'a, f64>>,

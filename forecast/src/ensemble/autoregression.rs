@@ -22,8 +22,9 @@ pub(crate) struct Autoregression {
 }
 
 impl Autoregression {
-    /// Fits weights for the last two values and, for each season, for the value one season earlier
-    /// and its two neighbours. Returns `None` if the series is too short or all zeros.
+    /// Fits an autoregression. It predicts a value from the last two values, and from the three
+    /// values around the same time one season earlier. Returns `None` if the series is too short or
+    /// all zeros.
     pub fn fit(series: ArrayView1<'_, f64>, periods: &[usize]) -> Option<Self> {
         let seasons = periods.iter().filter(|&&period| period > 3 && 3 * period < series.len());
         let mut lags: Vec<usize> = seasons.flat_map(|period| [period - 1, *period, period + 1]).collect();

@@ -19,8 +19,8 @@ pub(crate) struct Origins {
 }
 
 impl Origins {
-    /// Plans test periods that overlap by half and cover the last four horizons.
-    /// A short history gets fewer and shorter ones.
+    /// Chooses the backtest's periods, which overlap by half and cover the last four horizons. A
+    /// short history gets fewer and shorter periods.
     pub fn new(length: usize, horizon: usize) -> Self {
         let steps = horizon.min(length / 6).max(1);
         let span = (4 * steps).min(length / 3).max(steps);
@@ -36,8 +36,8 @@ pub(crate) struct BacktestResults {
     /// The actual values. Gaps are NaN.
     pub actual: Array2<f64>,
     pub forecasts: Vec<Array2<f64>>,
-    /// The forecasts of the whole ensemble.
-    /// For each origin, the weights depend only on errors at other origins.
+    /// The ensemble's combined forecast for each test period. Its weights come from the errors in
+    /// other periods only.
     pub combined: Array2<f64>,
     pub weights: Array1<f64>,
 }
@@ -71,8 +71,8 @@ impl BacktestResults {
         });
         let mut combined = Array2::zeros(actual.dim());
         for (origin, mut row) in combined.rows_mut().into_iter().enumerate() {
-            // Test periods overlap by half, so neighbouring origins share actual values with this
-            // one. If there are enough origins, compute the weights without these neighbours.
+            // Test periods overlap by half, so neighbouring origins share actual values. If there
+            // are enough origins, compute the weights for each origin without its neighbours.
             let nearest = if plan.origins.len() > 3 { 1 } else { 0 };
             let unseen: Vec<usize> =
                 (0..plan.origins.len()).filter(|other| other.abs_diff(origin) > nearest).collect();
@@ -117,9 +117,8 @@ pub(crate) fn combine<'a>(
         .collect()
 }
 
-/// Returns the weighted mean of `(value, weight)` pairs, without the lowest and the highest values
-/// that each make up a quarter of the weight. The result is as robust as the weighted median, but
-/// changes smoothly.
+/// Returns the weighted interquartile mean of `(value, weight)` pairs: the lowest and the highest
+/// quarter by weight are left out. It is robust like the median, but changes smoothly.
 fn central_mean(pairs: impl Iterator<Item = (f64, f64)>) -> f64 {
     let mut pairs: Vec<(f64, f64)> = pairs.collect();
     pairs.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));

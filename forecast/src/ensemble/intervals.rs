@@ -2,8 +2,8 @@
 
 use ndarray::{Array1, Array2, Axis, s};
 
-/// The distribution of outcomes around the forecast.
-/// It consists of one pool of scaled errors, and one scale for each step.
+/// The distribution of outcomes around the forecast. It stores the backtest's errors on a common
+/// scale, and a factor that scales them for each forecast step.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct ErrorDistribution {
     /// Scaled errors (actual value minus forecast), ascending.
@@ -11,8 +11,8 @@ pub(crate) struct ErrorDistribution {
     absolute: Array1<f64>,
     /// The scale of the errors for each forecast step.
     pub scale: Array1<f64>,
-    /// Number of origins in the backtest.
-    /// These are the degrees of freedom, because errors from one origin are correlated.
+    /// Number of test periods in the backtest. It serves as the degrees of freedom, because errors
+    /// within one period are correlated.
     origins: usize,
 }
 
@@ -51,8 +51,8 @@ impl ErrorDistribution {
         if self.signed.is_empty() || p == 0.5 {
             return 0.0;
         }
-        // Average the estimates from the signed and from the absolute errors. The pool is too small
-        // to show reliably whether errors are larger in one direction.
+        // Average a one-sided estimate (from signed errors) and a symmetric one (from absolute
+        // errors). There are too few errors to trust the one-sided estimate alone.
         let both = at_rank(&self.absolute, (2.0 * p - 1.0).abs());
         let side =
             if p > 0.5 { at_rank(&self.signed, p).max(0.0) } else { at_rank(&self.signed, p).min(0.0).abs() };

@@ -12,8 +12,8 @@ use crate::piecewise::{Design, PiecewiseLinear, Trend};
 use crate::stat::median;
 use ndarray::{Array1, ArrayView1, Axis, array, s};
 
-/// The methods that repeat a recent median use windows of these lengths.
-/// With a window of 1, this is the naive method.
+/// Window lengths for the methods that forecast the median of recent values. A window of 1 repeats
+/// the last value.
 const WINDOWS: [usize; 4] = [1, 6, 24, 72];
 /// Number of cycles that the seasonal median uses for the shortest season, usually seven days.
 const DAYS: usize = 7;
@@ -55,9 +55,10 @@ enum Method {
     },
 }
 
-/// Fits all methods to the first `learned` values.
-/// With `cleaned`, fits only methods that spikes would distort. `periods` must be ascending.
-/// `design` must be for `learned` values and the shortest period.
+/// Fits the forecasting methods to the first `learned` values. If `cleaned` is set, fits only the
+/// methods that spikes would distort.
+///
+/// `periods` must be ascending. `design` must match `learned` and the shortest period.
 pub(crate) fn learn(
     history: &History,
     cleaned: bool,
@@ -133,13 +134,14 @@ fn bounds(values: ArrayView1<'_, f64>) -> (f64, f64) {
 }
 
 impl Fitted {
-    /// Whether both are the same method, possibly fitted to different parts of the history.
+    /// Whether `self` and `other` are the same method, possibly fitted to different parts of the
+    /// history.
     pub fn is(&self, other: &Fitted) -> bool {
         self.kind == other.kind && self.cleaned == other.cleaned
     }
 
-    /// Forecasts `steps` values from `origin`, on the plain scale.
-    /// `origin` must not be earlier than the end of the values to which the method was fitted.
+    /// Forecasts `steps` values from the position `origin`, on the linear scale. The method must
+    /// have been fitted only to values before `origin`.
     pub fn forecast(&self, histories: &[History], origin: usize, steps: usize) -> Array1<f64> {
         let history = &histories[usize::from(self.cleaned)];
         let plain = history.plain.slice(s![..origin]);

@@ -24,7 +24,8 @@ pub(crate) struct Ensemble {
     /// The history. If it has spikes, there is a second copy without them.
     histories: Vec<History>,
     periods: Vec<usize>,
-    /// Trend and seasons, only to explain the forecast. The members have their own.
+    /// Trend and seasons, used only to explain the forecast. Each member fits its own trend and
+    /// seasons.
     structure: PiecewiseLinear,
     members: Vec<Fitted>,
     /// A description of each member, in the same order as `members`.

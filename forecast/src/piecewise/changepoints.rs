@@ -77,7 +77,8 @@ impl SegmentFit {
     fn fit(&self, knots: &[usize]) -> (Array1<f64>, Array2<f64>, f64) {
         let n = self.sums.len();
         let starts: Vec<usize> = [0].into_iter().chain(knots.iter().copied()).collect();
-        // These are the sums over t >= a of (t - a) and of (t - a)(t - b), for a >= b.
+        // `ramp` is the sum of (t - a) over t >= a. `product` is the sum of (t - a)(t - b) over t
+        // >= a, for a >= b.
         let ramp = |a: usize| ((n - a) * (n - a - 1)) as f64 / 2.0;
         let product = |a: usize, b: usize| ramp(a) * ((2 * (n - a) - 1) as f64 / 3.0 + (a - b) as f64);
         let size = starts.len() + 1;

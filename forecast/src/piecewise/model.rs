@@ -77,8 +77,8 @@ impl PiecewiseLinear {
         &self.seasons
     }
 
-    /// Returns trend and seasons for `end` steps from the first value.
-    /// `values` is the history, from which the strength of each season is computed.
+    /// Splits the model into trend and seasons, for `end` steps from the first value. Measures the
+    /// strength of each season in the history `values`.
     pub(crate) fn components(&self, values: ArrayView1<'_, f64>, end: usize) -> Components {
         let residuals = &values - &self.values(0, values.len());
         let season = |cycle: &Array1<f64>| {

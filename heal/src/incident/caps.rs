@@ -40,12 +40,12 @@ impl fmt::Display for Capped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (count, scope, window) = (self.count, self.scope.word(), self.window);
         match self.until {
-            None => write!(f, "the limit of healings per {scope} is 0"),
+            None => write!(f, "the limit of automatic fixes per {scope} is 0"),
             Some(until) => {
                 let until = until.strftime("%Y-%m-%d %H:%M:%S UTC");
                 write!(
                     f,
-                    "only {count} healings per {scope} can start within {window:#}; the next can start at {until}"
+                    "only {count} automatic fixes per {scope} can start within {window:#}; the next can start at {until}"
                 )
             }
         }
@@ -53,9 +53,9 @@ impl fmt::Display for Capped {
 }
 
 impl Caps {
-    /// Returns the limit that another healing would exceed. If there are several, returns the limit
-    /// that blocks healing the longest. `attempts` must include all attempts within the window,
-    /// both in this cluster and by this rule.
+    /// Returns the limit that one more healing would exceed. Of several, returns the one that
+    /// blocks longest. `attempts` must include all recent attempts in this cluster, and all by this
+    /// rule.
     pub fn reached(
         &self,
         rule: &str,

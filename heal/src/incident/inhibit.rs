@@ -6,9 +6,8 @@ use ledger::{event::Event, incident::Alert};
 /// They come from kubernetes-mixin and from Petrel.
 pub const NODE_DOWN: [&str; 4] = ["KubeNodeNotReady", "KubeNodeUnreachable", "KubeletDown", "NodeNotReady"];
 
-/// Whether an active alert hides an event.
-/// An alert about a node that is down hides events about pods and workloads on it.
-/// Nothing hides alerts about nodes. This only works if the event names the node of its pod.
+/// Whether the active alert `parent` suppresses the event `child`. An alert that a node is down
+/// suppresses events about pods and workloads, if they name that node.
 pub fn hides(parent: &Alert, child: &Event) -> bool {
     let (above, below) = (&parent.subject, &child.subject);
     let is_node_down = NODE_DOWN.contains(&parent.name.as_str())

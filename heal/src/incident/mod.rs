@@ -7,7 +7,7 @@
 //! 3. Do nothing, run the rule, or notify people?                  react.rs
 //!    This depends on alert storms (G9), on the circuit breaker
 //!    of the rule, and on the limits for healings (G8).            caps.rs
-//! 4. A Course runs the steps of the rule, one after the other.
+//! 4. A RuleExecution runs the steps of the rule in order.
 //! ```
 
 mod caps;

@@ -2,7 +2,7 @@
 
 use super::caps::Capped;
 use crate::rules::{ProposedSteps, RuleVerdict, Unresolved};
-use ledger::incident::{Braked, Incident, Silence, Storm};
+use ledger::incident::{BreakerRefusal, Incident, Silence, Storm};
 use std::fmt;
 
 /// All facts on which the decision about an incident depends.
@@ -18,7 +18,7 @@ pub struct Situation<'a> {
     pub flapping: bool,
     pub storm: Storm,
     /// Whether the circuit breaker allows this rule to act on this target.
-    pub brake: Result<(), &'a Braked>,
+    pub breaker: Result<(), &'a BreakerRefusal>,
     pub capped: Option<&'a Capped>,
     /// Whether somebody other than Petrel changed a circuit breaker or a healing attempt in the
     /// database.
@@ -53,7 +53,7 @@ pub enum Reason {
     TakenOver {
         by: String,
     },
-    Braked(Braked),
+    CircuitBreaker(BreakerRefusal),
     Capped(Capped),
     /// The steps of the rule cannot be completed for this event.
     Stuck(Unresolved),
@@ -85,9 +85,11 @@ pub fn react<'a>(situation: Situation<'a>) -> Reaction<'a> {
         RuleVerdict::Stuck(unresolved) => return Reaction::Escalate(Reason::Stuck(unresolved.clone())),
         RuleVerdict::Ask { proposal, alone } => (proposal, *alone),
     };
-    match situation.brake {
-        Err(braked @ Braked::Blocked { .. }) => return Reaction::Escalate(Reason::Braked(braked.clone())),
-        Err(braked) => return rest(Reason::Braked(braked.clone())),
+    match situation.breaker {
+        Err(refusal @ BreakerRefusal::Blocked { .. }) => {
+            return Reaction::Escalate(Reason::CircuitBreaker(refusal.clone()));
+        }
+        Err(refusal) => return rest(Reason::CircuitBreaker(refusal.clone())),
         Ok(()) => {}
     }
     if let Some(capped) = situation.capped {
@@ -111,7 +113,7 @@ impl fmt::Display for Reason {
             Reason::Silenced { by } => write!(f, "silenced by {by}"),
             Reason::HiddenBy(node) => write!(f, "node {node} is down"),
             Reason::TakenOver { by } => write!(f, "{by} has taken over the incident"),
-            Reason::Braked(braked) => braked.fmt(f),
+            Reason::CircuitBreaker(refusal) => refusal.fmt(f),
             Reason::Capped(capped) => capped.fmt(f),
             Reason::Stuck(unresolved) => unresolved.fmt(f),
             Reason::Flapping => f.write_str("the alert keeps changing between firing and resolved"),

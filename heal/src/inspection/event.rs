@@ -21,9 +21,9 @@ pub fn source(cluster: &str) -> String {
     format!("inspection/{cluster}")
 }
 
-/// Converts a finding to an event. The event always starts now, even if the finding is older.
-/// Accepting a finding ends its alert. When the acceptance expires, an event with the old start
-/// time would look like a late copy, and would be ignored.
+/// Converts a finding to an event that starts now, even if the finding is older. Accepting a
+/// finding ends its alert. When the acceptance expires, an event with the old start time would be
+/// ignored as outdated.
 pub fn event(cluster: &str, check: &str, advice: &Advice, found: &StoredFinding, now: Timestamp) -> Event {
     let StoredFinding { id, namespace, kind, name, detail, .. } = found;
     let named = |wanted: &str| (kind == wanted).then(|| name.clone());
@@ -55,8 +55,8 @@ pub fn event(cluster: &str, check: &str, advice: &Advice, found: &StoredFinding,
     }
 }
 
-/// Stores events for new serious findings, and for findings that no longer exist. Accepted findings
-/// count as gone. An alert ends only if `is_done` says that its check succeeded or was deleted.
+/// Starts an alert for each new serious finding. Ends the alert when the finding disappears or a
+/// person accepts it. Alerts of a check that could not run stay active.
 pub async fn report(
     ledger: &Ledger,
     cluster: &str,

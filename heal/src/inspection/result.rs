@@ -19,7 +19,7 @@ pub struct CheckResult {
     pub check: String,
     pub at: Timestamp,
     pub took_ms: u64,
-    /// Why the check failed. In this case, `findings` are those of the previous inspection.
+    /// Why the check failed. After a failure, `findings` are those of the previous inspection.
     pub error: Option<String>,
     /// The findings, grouped by problem, most severe first.
     pub findings: Vec<Findings>,
@@ -45,7 +45,8 @@ pub struct StoredFinding {
     pub detail: String,
     /// When an inspection first found the problem.
     pub since: Timestamp,
-    /// Who accepted the finding. This is not stored here, but added when somebody reads the result.
+    /// Who accepted the finding. The stored result lacks this field; Petrel fills it in when
+    /// somebody reads the result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted: Option<Accepted>,
 }

@@ -70,7 +70,7 @@ pub fn read(body: &[u8], context: IntakeContext<'_>) -> Result<Batch, ReadError>
     }
     let mut batch = Batch { truncated: message.truncated, ..Batch::default() };
     for (index, alert) in message.alerts.into_iter().enumerate() {
-        match one(index, alert, grafana, context) {
+        match to_event(index, alert, grafana, context) {
             Ok(event) => batch.events.push(event),
             Err(refused) => batch.refused.push(refused),
         }
@@ -98,7 +98,12 @@ fn parse(alert: Value) -> Result<(AlertmanagerAlert, State), String> {
     Ok((alert, state))
 }
 
-fn one(index: usize, alert: Value, grafana: bool, context: IntakeContext<'_>) -> Result<Event, RefusedEvent> {
+fn to_event(
+    index: usize,
+    alert: Value,
+    grafana: bool,
+    context: IntakeContext<'_>,
+) -> Result<Event, RefusedEvent> {
     let refused = |reason| move |why: String| RefusedEvent { index, reason, why };
     let (alert, state) = parse(alert).map_err(refused(RefusalKind::Malformed))?;
     let subject = subject(&alert.labels, context.scope)

@@ -193,8 +193,8 @@ fn plain(value: &Value) -> Option<String> {
 /// Adds a value as a label. For an object, adds a label for each value inside it.
 fn flatten(name: String, value: &Value, labels: &mut BTreeMap<String, String>) {
     match value {
-        // Skip long names here.
-        // They would be removed later anyway, and deeply nested names could fill the memory.
+        // Skip names that are too long for a label. They would be removed later anyway, and deeply
+        // nested names could fill the memory.
         _ if name.len() > LONGEST_NAME => {}
         Value::Object(fields) => {
             fields.iter().for_each(|(field, value)| flatten(format!("{name}.{field}"), value, labels));

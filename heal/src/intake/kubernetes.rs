@@ -13,8 +13,8 @@ pub fn source(cluster: &str) -> String {
     format!("kubernetes/{cluster}")
 }
 
-/// Returns the name of the lease for watching a cluster. Never change it. The epochs of a new lease
-/// would start from the beginning, and new events would look like repetitions.
+/// Returns the name of the lease for watching a cluster. Never change the name. Event ids contain
+/// the lease's epoch, which would start again, so new events would look like duplicates.
 pub(super) fn lease_name(cluster: &str) -> String {
     format!("lookout.{cluster}")
 }
@@ -40,14 +40,14 @@ fn severity(kind: ProblemKind) -> Severity {
 fn part_label(key: &ProblemKey) -> (String, &str) {
     match key.kind {
         kind if kind.is_of_node() => ("condition".into(), &key.part),
-        // These are the same label names as in kube-state-metrics.
+        // Use the same label names as kube-state-metrics.
         kind if kind.is_of_controller() => (key.part.to_lowercase(), &key.object),
         _ => ("container".into(), &key.part),
     }
 }
 
-/// Converts a change of a problem to an event. `epoch` is the epoch of the watcher's lease. With a
-/// new epoch, the event is not a duplicate, even if an earlier watcher reported the same problem.
+/// Converts the start or end of a problem to an event. A new watcher has a new lease `epoch`, so
+/// its events are not dropped as duplicates of an earlier watcher's.
 pub fn event(cluster: &str, change: &ProblemChange, epoch: i64) -> Event {
     let (problem, state) = match change {
         ProblemChange::Began(problem) => (problem, State::Firing),
@@ -76,9 +76,8 @@ pub fn event(cluster: &str, change: &ProblemChange, epoch: i64) -> Event {
     let fingerprint = Fingerprint::new(Origin::Event, name, cluster, identifying);
     let workload = home.workload.as_ref();
     let word = if state == State::Firing { "began" } else { "ended" };
-    // A problem from an object's status can begin again with the same `since`, so each report gets
-    // a random id. Kubernetes warnings with the same time are the same warning, so they share an id
-    // within an epoch.
+    // A problem in an object's status can begin twice with the same start time, so each report gets
+    // a random id. Warnings get a stable id, because the same time means the same warning.
     let report = if key.kind.is_only_in_warnings() { epoch.to_string() } else { Uuid::new_v4().to_string() };
     Event {
         id: format!("{fingerprint}/{}/{word}/{report}", since.as_second()),
@@ -88,8 +87,8 @@ pub fn event(cluster: &str, change: &ProblemChange, epoch: i64) -> Event {
         severity: severity(key.kind),
         state,
         started: *since,
-        // The real end time is unknown. A watcher that is catching up notices the end late, and the
-        // problem may have begun again in the meantime.
+        // Report no end time, because the real one is unknown. A watcher that is catching up
+        // notices the end late, and the problem may have begun again in the meantime.
         ended: None,
         subject: Subject {
             cluster: Some(cluster.into()),

@@ -72,14 +72,15 @@ impl Messages {
         json!(self)
     }
 
-    /// Whether to report a message as new. The workload must never have written it before, and the
-    /// limit per hour must not be reached. For a repeated finding, returns the same answer again.
+    /// Whether to report a log message as new. It is new if the workload has never written it
+    /// before. Only a limited number are reported per hour. A repeated finding gets the same
+    /// answer.
     pub fn is_new(&mut self, found: &Finding, now: Timestamp) -> bool {
         let text = pattern(found.per.get("message").map_or("", String::as_str));
         let is_recent = |message: &LogMessage| now.duration_since(message.first).as_hours() == 0;
         let at = match self.find(&text) {
-            // The agent reports a warning only after the warning has repeated. By then its pattern
-            // is already known, so a recently added pattern still counts as new.
+            // A recently added warning still counts as new. The agent reports a warning only after
+            // it has repeated, and by then Petrel already knows its pattern.
             Some(at) if found.rule != NEW_ERROR && is_recent(&self.messages[at]) => at,
             Some(at) => return self.messages[at].finding.as_ref() == Some(&found.id),
             None => self.add(text, found.rule == NEW_ERROR, found.started, &found.source),
@@ -125,8 +126,8 @@ impl Messages {
         }
     }
 
-    /// Returns the messages written after `since`, with their counts. Messages that first appeared
-    /// in the newest release are marked `true` and come first. The rest are sorted by frequency.
+    /// Returns the messages written after `since`, each with its count and whether it first
+    /// appeared in the newest release. Such new messages come first, then the most frequent ones.
     pub fn since(&self, since: Timestamp) -> Vec<(&LogMessage, u64, bool)> {
         let newest = self.releases.last().filter(|_| self.releases.len() > 1).map(|(name, _)| name);
         let from = since.as_second() - STEP_S;

@@ -34,8 +34,8 @@ pub fn read(body: &[u8]) -> Result<Report, ReadError> {
     Ok(report)
 }
 
-/// Converts the findings of a report to events, and remembers its log messages.
-/// Ignores findings about new messages if their workload has written the message before.
+/// Converts the findings in an agent's report to events, and remembers its log messages. Drops a
+/// finding about a "new" message if the workload has written that message before.
 pub async fn receive(
     ledger: &Ledger,
     report: Report,
@@ -55,8 +55,8 @@ pub async fn receive(
     for (place, (new, patterns)) in by_workload {
         let change = |known| {
             let mut known = Messages::read(known);
-            // Check the findings first,
-            // because the same report also adds their messages to the known ones.
+            // Check which findings are new before learning the report's patterns. Afterwards, all
+            // their messages would count as known.
             let new: Vec<Finding> =
                 new.into_iter().filter(|finding| known.is_new(finding, context.received)).collect();
             patterns.iter().for_each(|patterns| known.learn(patterns, context.received));

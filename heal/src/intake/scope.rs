@@ -5,13 +5,13 @@ use super::fields::cut;
 use std::collections::BTreeMap;
 
 /// Labels that name a cluster. Prometheus adds the prefix `exported_` if its own configuration sets
-/// the same label. The last label comes from OpenTelemetry.
+/// the same label. `k8s_cluster_name` comes from OpenTelemetry.
 const LABELS: [&str; 4] = ["exported_cluster", "cluster", "k8s_cluster", "k8s_cluster_name"];
 
 #[derive(Clone, Copy, Debug)]
 pub enum AllowedClusters<'a> {
-    /// Allows any cluster, for events from a file. The value is the default for events that name no
-    /// cluster.
+    /// Allows any cluster, for events from a file. Holds the default cluster for events that name
+    /// none.
     Any(Option<&'a str>),
     /// The clusters of an intake. If it has only one, events that name no cluster belong to it.
     Intake { name: &'a str, clusters: &'a [String] },
@@ -61,9 +61,8 @@ impl<'a> AllowedClusters<'a> {
         }
     }
 
-    /// Returns the name to use for the cluster in fingerprints.
-    /// An event without a cluster gets the name of its intake,
-    /// so that no other intake can resolve it. The colon prevents a clash with a cluster's name.
+    /// Returns the cluster name to use in fingerprints. An event without a cluster gets
+    /// `intake:NAME`, so that no other intake can resolve it.
     pub(super) fn identity(self, cluster: Option<&str>) -> String {
         match (cluster, self) {
             (Some(cluster), _) => cluster.into(),

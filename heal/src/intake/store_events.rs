@@ -18,9 +18,8 @@ pub struct StoredEvents {
     pub refused: Vec<RefusedEvent>,
 }
 
-/// Stores the events of a message. The sender gets its answer only afterwards.
-/// If `has_ids` is true, an event with a known id is a repetition.
-/// Otherwise whole events are compared, so that an alert with a higher severity counts as new.
+/// Stores the events of a message, and ignores repeated ones. If `has_ids` is true, events with the
+/// same id are repetitions. Otherwise they must be equal in all fields.
 pub async fn store_events(
     healer: &Healer,
     intake: &str,
@@ -73,8 +72,8 @@ fn without_secrets(mut event: Event) -> Event {
     event
 }
 
-/// Adds an idempotency key, by which the database recognises a repeated event. Replaces times in
-/// the future with `now`. Otherwise later events would look outdated in comparison (G11).
+/// Prepares an event for storage: adds an idempotency key, by which the database recognises
+/// repetitions. Replaces future times with `now`, so that later events do not look outdated (G11).
 fn new_event(intake: &str, has_ids: bool, event: Event, now: Timestamp) -> NewEvent {
     // Use the id from before secrets were hidden, because ids that differ only in a secret belong
     // to different events.
@@ -89,7 +88,7 @@ fn new_event(intake: &str, has_ids: bool, event: Event, now: Timestamp) -> NewEv
         // `json!` sorts the keys of objects, so equal events have the same text.
         hash.update(json!(event).to_string());
     }
-    // The key covers the sender's times, so that a repetition has the same key.
+    // Limit the times only after hashing them, so that a repeated event has the same key.
     event.started = event.started.min(now);
     event.ended = event.ended.map(|ended| ended.min(now));
     NewEvent { key: hex::encode(&hash.finalize()[..20]), event }

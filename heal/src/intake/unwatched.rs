@@ -1,8 +1,8 @@
-//! Closes the reported problems of clusters that Petrel no longer watches.
-//! Nobody else would report their end.
+//! Closes the reported problems of clusters that Petrel no longer watches. Nobody else would report
+//! their end.
 //!
-//! This requires the lease of the cluster's watcher. So Petrel closes nothing while another replica
-//! with an older configuration still watches the cluster.
+//! Closing requires the lease of the cluster's watcher. So nothing is closed while a replica with
+//! an older configuration still watches the cluster.
 
 use super::kubernetes::{self, lease_name};
 use crate::event::{Event, State};
@@ -53,9 +53,8 @@ pub async fn close(healer: &Healer, now: Timestamp) -> Result<u64, LedgerError> 
     Ok(closed)
 }
 
-/// Returns the event that closes a problem. The real end time is unknown, so the event uses the
-/// start time. If a later watcher reports the same problem again, its event then does not look
-/// outdated.
+/// Returns the event that closes a problem. The real end is unknown, so the event ends at the
+/// problem's start time. A later end would make a new report of the same problem look outdated.
 fn resolved(event: Event, epoch: i64) -> Event {
     Event {
         id: format!("{}/{}/unwatched/{epoch}", event.fingerprint, event.started.as_second()),

@@ -22,9 +22,9 @@ const RETRY: Duration = Duration::from_secs(2);
 /// How often to record that the inventory of a cluster is current.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
-/// Minimum time between two restarts of a watcher because the database rejected objects. Each
-/// restart lists the whole cluster. This time must be longer than the expiry time of warnings,
-/// because each restart resets their expiry.
+/// Minimum time between restarts of a watcher after the database has rejected objects. A restart
+/// lists the whole cluster and resets the expiry of warnings, so this must be longer than that
+/// expiry.
 const RESTART_EVERY: Duration = Duration::from_secs(30 * 60);
 
 /// How long a batch of problems waits for its workloads while the cluster returns errors.
@@ -61,13 +61,13 @@ async fn follow_registry(healer: Healer, tasks: TaskTracker) {
             let state = (healer.clone(), cluster.clone(), stop);
             tasks.spawn(supervise(state, |(healer, cluster, stop)| async move {
                 let restarted = LastRestart::default();
-                // If two replicas watch the cluster for a moment, both report the same problems.
-                // Both reports belong to the same alert.
+                // Two replicas may watch the cluster for a moment and report the same problem. This
+                // is harmless, because both reports belong to the same alert.
                 let watch =
                     |lease: Lease| watch_until_stopped(&healer, &cluster, lease.epoch, &restarted, &stop);
-                // If the cluster does not have `watch = true`, use a different lease. The watcher's
-                // usual lease must be free, so that the module `unwatched` can close the cluster's
-                // problems.
+                // A cluster without `watch = true` only needs its inventory updated. Use a separate
+                // lease for that, because the module `unwatched` needs the watcher's lease to close
+                // old problems.
                 let name = match cluster.is_watched() {
                     true => lease_name(cluster.name()),
                     false => format!("inventory.{}", cluster.name()),
@@ -161,9 +161,8 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastR
         for events in events.chunks(EVENTS) {
             store_events(healer, events).await;
         }
-        // This watcher does not report the rejected objects again. Only a new watcher finds them,
-        // by comparing the cluster with the database. Until that restart, the inventory is not
-        // current.
+        // Restart the watcher if the database has rejected objects. A running watcher never resends
+        // them, but a new one finds them by comparing the cluster with the database.
         if has_lost_objects {
             if restarted.renew(Instant::now()) {
                 return "the database rejected a part of the inventory".into();
@@ -175,7 +174,7 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastR
             if cluster.answers().await
                 && let Err(error) = ledger.inventory_is_current(name, &missing, Timestamp::now()).await
             {
-                tracing::warn!(%error, cluster = name, "could not record the state of the inventory");
+                tracing::warn!(%error, cluster = name, "could not mark the inventory of a cluster as up to date");
             }
         }
     }
@@ -213,8 +212,8 @@ async fn report(
         tracing::warn!(%error, cluster = cluster.name(), "could not store the problems of a cluster; trying again");
         tokio::time::sleep(RETRY).await;
     }
-    // Do not use `source` as the label: it names the cluster, and people can read metrics without
-    // signing in (G13).
+    // Do not use the event's `source` as the metric's label. It names the cluster, and people can
+    // read metrics without signing in (G13).
     let labels = EventLabels { intake: "kubernetes".into(), outcome: "new" };
     healer.events.get_or_create(&labels).inc_by(events.len() as u64);
 }

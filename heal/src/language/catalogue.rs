@@ -14,9 +14,8 @@ pub const NAMESPACE: &str = "namespace";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ArgumentKind {
-    /// A target: the event's workload, pod or node, or an object in quotes such as
-    /// `"deploy/checkout"`. Without the argument, the target is the first of the listed subjects
-    /// that the event names.
+    /// The target of a step: the event's workload, pod or node, or an object in quotes such as
+    /// `"deploy/checkout"`. The default is the first of these subjects that the event names.
     Target(Vec<Subject>),
     Text,
     /// A whole number that is not negative.
@@ -59,9 +58,8 @@ impl Parameter {
 }
 
 impl StepSyntax {
-    /// Returns the syntax of the step for an action.
-    /// If the command has a text after its target, this text is the first argument,
-    /// and the target is named: `rotate_logs("/var/log/*.log", of: workload)`.
+    /// Derives the syntax of a rule's step from an action. A text that follows the target in a
+    /// command comes first in the step: `rotate_logs("/var/log/*.log", of: workload)`.
     fn of_action(definition: &Definition) -> StepSyntax {
         let subjects = subjects(definition.targets.kinds);
         let is_first = |one: &&catalogue::Parameter| {
@@ -209,8 +207,8 @@ fn subjects(kinds: &[&str]) -> Vec<Subject> {
     all.into_iter().filter(|(_, kind)| kinds.contains(kind)).map(|(subject, _)| subject).collect()
 }
 
-/// Returns the two names of a parameter that is a pair. Commands write the pair after the target,
-/// and rules write two arguments: `container: "app", image: "nginx:1"`.
+/// Returns the two argument names that rules use for a key-value parameter. A command writes
+/// `app=nginx:1`, and a rule writes `container: "app", image: "nginx:1"`.
 fn halves(one: &catalogue::Parameter) -> Option<(&'static str, &'static str)> {
     match one.kind {
         catalogue::Kind::KeyValue(key, value) if one.place == ParameterPosition::AfterTarget => {

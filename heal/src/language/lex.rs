@@ -89,12 +89,12 @@ struct Gap {
 }
 
 /// Whether a character is invisible and changes the text direction.
-pub(super) fn turns_direction(letter: char) -> bool {
+pub(super) fn is_bidi_control(letter: char) -> bool {
     matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{200e}' | '\u{200f}')
 }
 
-/// Reads spaces and comments before a token. A comment on the same line as the previous token
-/// belongs to that token. After an opening bracket, it belongs to the first item instead.
+/// Reads spaces and comments before a token. A comment at the end of a line belongs to the token
+/// before it. A comment after an opening bracket belongs to the first item in the brackets.
 fn gap<'s>(input: &mut LexerInput<'s>, tokens: &mut [Token<'s>]) -> Gap {
     let mut gap = Gap { comments: Vec::new(), indent: tokens.is_empty().then_some(0) };
     loop {
@@ -115,9 +115,9 @@ fn gap<'s>(input: &mut LexerInput<'s>, tokens: &mut [Token<'s>]) -> Gap {
         let Some(sign) = sign else { return gap };
         let words: &str =
             take_while::<_, _, EmptyError>(0.., |c| c != '\n').parse_next(input).unwrap_or_default();
-        // Remove invisible characters that change the text direction,
-        // so that the formatter does not print them. They have already been reported.
-        let words: String = words.chars().filter(|letter| !turns_direction(*letter)).collect();
+        // Remove invisible characters that change the text direction, so that the formatter does
+        // not print them. The parser reports them as errors.
+        let words: String = words.chars().filter(|letter| !is_bidi_control(*letter)).collect();
         let comment = format!("{sign}{}", words.trim_end());
         match tokens.last_mut() {
             Some(token)

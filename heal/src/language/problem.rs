@@ -62,7 +62,7 @@ impl Problem {
     /// Prints the problem with the marked code, like a compiler does. The result is safe for
     /// terminals and chats: control characters are escaped, and long lines are truncated.
     pub fn render(&self, file: &str, source: &str, colour: bool) -> String {
-        let (file, source) = (&tame(file), &tame(source));
+        let (file, source) = (&sanitize(file), &sanitize(source));
         let level = match self.level {
             ProblemLevel::Error => Level::ERROR,
             ProblemLevel::Warning => Level::WARNING,
@@ -98,7 +98,7 @@ impl fmt::Display for Problem {
 /// Replaces dangerous characters that the renderer does not escape. These are C1 control
 /// characters, which can start terminal sequences, and characters that change the text direction.
 /// Replacements have the same length in bytes, so positions stay valid.
-fn tame(text: &str) -> String {
+fn sanitize(text: &str) -> String {
     let harmless = |letter| match letter {
         '\u{80}'..='\u{9f}' => '·',
         '\u{200e}' | '\u{200f}' => char::REPLACEMENT_CHARACTER,

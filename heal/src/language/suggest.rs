@@ -4,7 +4,8 @@ use super::problem::shown;
 
 /// Returns the known word that is most similar to `word`, if one is similar enough.
 pub(super) fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    // No known word is this long, and the comparison takes quadratic time.
+    // Skip very long words. No known word is similar to them, and the comparison takes quadratic
+    // time.
     if word.len() > 100 {
         return None;
     }

@@ -99,9 +99,8 @@ pub(super) async fn end_removed(ledger: &Ledger, clusters: &[String], now: Times
     Ok(())
 }
 
-/// Stores events for alerts that began, became more severe, or ended.
-/// `active` contains the alerts that were reported before.
-/// Alerts in `unknown` do not end, because their objectives could not be measured.
+/// Stores events for alerts that began, became more severe, or ended, compared with the `active`
+/// ones. Alerts in `unknown` stay active, because their objectives could not be measured.
 pub(super) async fn report(
     ledger: &Ledger,
     cluster: &str,

@@ -22,9 +22,9 @@ pub(super) struct WorkloadLoad {
 }
 
 impl WorkloadLoad {
-    /// Updates the forecast every six hours. While an alert is active, the forecast uses only
-    /// values from before `reported`, the start of the alert. Otherwise it would learn the unusual
-    /// load. A failed update is not retried early, because each attempt reads weeks of data.
+    /// Updates the load forecast every six hours. During an alert, ignores the values since its
+    /// start (`reported`), so that the forecast does not learn the unusual load. A failed update is
+    /// not retried early, because each attempt reads weeks of data.
     pub async fn forecast(
         &mut self,
         objective: &Objective,
@@ -40,7 +40,9 @@ impl WorkloadLoad {
         let Ok([_, total]) = objective.promql(prometheus, STEP) else { return };
         match prometheus.band(total, origin).await {
             Ok(band) => self.band = band,
-            Err(error) => tracing::warn!(%error, workload = %objective.target, "cannot forecast a load"),
+            Err(error) => {
+                tracing::warn!(%error, workload = %objective.target, "cannot forecast the request rate of a workload")
+            }
         }
     }
 
@@ -57,8 +59,9 @@ impl WorkloadLoad {
     }
 }
 
-/// Returns the time at which the load became unusual. Ignores changes shorter than [`LASTING`].
-/// `turned` is the time of the last change, and `reported` the start of the active alert.
+/// Returns since when the load has been unusual, or `None` if it is usual. A change counts only
+/// after it has lasted for [`LASTING`]. `turned` remembers when the change began, and `reported` is
+/// the start of the active alert.
 fn since(
     turned: &mut Option<Timestamp>,
     is_unusual: bool,

@@ -9,8 +9,8 @@ use ledger::Result;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Maximum number of quarters of a day to read with one query.
-/// More could take too long for a service with many pods.
+/// Maximum number of six-hour periods to read with one query. More could take too long for a
+/// service with many pods.
 const AT_ONCE: i64 = 12;
 /// The label that identifies the window of a sample in the query result.
 const WINDOW: &str = "window";
@@ -66,8 +66,8 @@ pub(super) async fn measure(
     Ok(())
 }
 
-/// Returns the next range of quarters to read, or `None` if the record is complete.
-/// `most` is the number of quarters in the period of the objective.
+/// Returns the next time range that the record lacks, or `None` if the record is complete. Looks
+/// back at most `most` periods of six hours.
 fn missing(record: &ObjectiveRecord, most: i64, now: Timestamp) -> Option<Range> {
     let newest = (now - SETTLED).as_second().div_euclid(QUARTER) * QUARTER;
     let first = (record.until + QUARTER).max(newest - (most - 1) * QUARTER);

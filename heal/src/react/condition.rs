@@ -59,10 +59,10 @@ async fn find(healer: &Healer, condition: &Condition, event: &Event) -> Observat
     }
 }
 
-/// Runs a command and returns its output. The command runs in a pod if the rule names one.
-/// Otherwise it runs on the node of the event, or in the sandbox if the event names no node. Fails
-/// if the node is unreachable. The sandbox is no fallback, because `df` would check the wrong disk
-/// there.
+/// Runs a command and returns its output. The command runs in the rule's pod, or else on the
+/// event's node. Without either, it runs in the sandbox.
+///
+/// An unreachable node is an error, because in the sandbox `df` would check the wrong disk.
 async fn exec(healer: &Healer, pod: Option<&Pod>, line: &str, event: &Event) -> Result<String, String> {
     let actor = super::audit::actor(&event.name);
     let _turn = healer.scripts.acquire().await.map_err(|error| error.to_string())?;
@@ -141,7 +141,7 @@ pub async fn promql(
                     prometheus.line(query, range).await.map_err(|error| error.to_string())?;
                 let wanted = (range.end() - range.start()) / range.step().max(1) + 1;
                 if !data.is_empty() && (data.len() as i64) < wanted {
-                    return Err(format!("only {} of {wanted} samples exist", data.len()));
+                    return Err(format!("Prometheus returned only {} of {wanted} samples", data.len()));
                 }
                 (data.into_iter().map(|(_, value)| value).collect(), warnings)
             }

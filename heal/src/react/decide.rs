@@ -8,8 +8,8 @@ use super::update::{escalate, submits_next};
 use crate::event::{Event, Fingerprint};
 use crate::healer::Rooms;
 use crate::incident::{
-    Alert, Brake, Braked, Caps, Course, Handling, HealingAttempt, Next, Reaction, Reason, Situation, Task,
-    VerifyClause, hides, past, react,
+    Alert, BreakerRefusal, Caps, CircuitBreaker, Handling, HealingAttempt, Next, Reaction, Reason,
+    RuleExecution, Situation, Task, VerifyClause, hides, past, react,
 };
 use crate::rules::{ConditionResult, Judgement, ProposedSteps, Rule, RuleFacts, RuleVerdict, Rules, Truth};
 use jiff::{SignedDuration, Timestamp};
@@ -55,7 +55,7 @@ impl Decider<'_> {
     /// rule may not act now, no other rule is tried.
     pub fn decide(&self) -> HealingDecision {
         let HealingState { incident, handling, alerts, .. } = self.state;
-        if incident.end.is_some() || handling.course.is_some() {
+        if incident.end.is_some() || handling.execution.is_some() {
             return HealingDecision::Nothing;
         }
         if handling.rests.is_some() || incident.active == 0 {
@@ -91,13 +91,12 @@ impl Decider<'_> {
     fn apply(&self, judgement: &Judgement, alert: &Alert, event: &Event) -> HealingDecision {
         let (state, rule, now) = (self.state, &judgement.rule, self.now);
         let (incident, handling) = (&state.incident, state.handling.clone());
-        let stored = state.brake(rule);
-        // The incident began after the last healing of the same target,
-        // so the problem has returned.
+        let stored = state.breaker(rule);
+        // The problem has returned if the incident began after the last healing of the same target.
         let is_back =
             stored.under_way.is_none() && stored.last.is_some_and(|(last, _)| last < incident.times.detected);
-        let brake = if is_back { stored.clone().again(now) } else { stored.clone() };
-        let braked = brake.allows(now).err();
+        let breaker = if is_back { stored.clone().again(now) } else { stored.clone() };
+        let refusal = breaker.allows(now).err();
         let capped = Caps::default().reached(rule, &incident.group, &state.attempts, now);
         let node_down = state.nodes_down.iter().find(|node| hides(node, event));
         let silence = state.silences.iter().find(|silence| silence.covers(event, now));
@@ -109,32 +108,32 @@ impl Decider<'_> {
             hidden_by: node_down.and_then(|alert| alert.subject.node.as_deref()),
             flapping: alert.flapping,
             storm,
-            brake: braked.as_ref().map_or(Ok(()), Err),
+            breaker: refusal.as_ref().map_or(Ok(()), Err),
             capped: capped.as_ref(),
             limits_forged: state.limits_forged,
         };
-        let changed_brake = (brake != stored).then(|| brake.clone());
+        let changed_breaker = (breaker != stored).then(|| breaker.clone());
         match react(situation) {
             Reaction::Rest(reason) => {
                 let note = Some(format!("rule \"{rule}\" waits: {reason}"));
                 let change = self.change(Handling { note, ..handling }, RETRY);
                 let due_at = ends_at(&reason, silence.map(|silence| silence.until)).unwrap_or(change.due_at);
-                HealingDecision::Wait(HealingChange { brake: changed_brake, due_at, ..change })
+                HealingDecision::Wait(HealingChange { breaker: changed_breaker, due_at, ..change })
             }
             Reaction::Escalate(reason) => {
                 let why = format!("rule \"{rule}\": {reason}");
-                self.escalate_once(handling, changed_brake, reason_key(&reason, rule), why)
+                self.escalate_once(handling, changed_breaker, reason_key(&reason, rule), why)
             }
             Reaction::Propose { proposal, with_person } => {
                 let reasons: Vec<String> = with_person.iter().map(Reason::to_string).collect();
                 let with_person = (!reasons.is_empty()).then(|| reasons.join("; "));
-                match self.course(rule, alert, proposal, with_person).begin(now) {
-                    Next::Go(course) => match self.inherited().filter(|_| !course.only_notifies()) {
+                match self.execution(rule, alert, proposal, with_person).begin(now) {
+                    Next::Go(execution) => match self.inherited().filter(|_| !execution.only_notifies()) {
                         Some(why) => {
                             let why = format!("rule \"{rule}\" waits: {why}");
-                            self.escalate_once(handling, changed_brake, "inherited".into(), why)
+                            self.escalate_once(handling, changed_breaker, "inherited".into(), why)
                         }
-                        None => self.start(course, brake, judgement),
+                        None => self.start(execution, breaker, judgement),
                     },
                     Next::Over(_) => {
                         let rests = Some(format!("rule \"{rule}\" has no steps"));
@@ -150,38 +149,39 @@ impl Decider<'_> {
     fn escalate_once(
         &self,
         handling: Handling,
-        brake: Option<Brake>,
+        breaker: Option<CircuitBreaker>,
         reason: String,
         why: String,
     ) -> HealingDecision {
         let key = handling.called.len().to_string();
         let mut handling = Handling { note: Some(why.clone()), ..handling };
         let is_new = handling.called.insert(reason);
-        let change = HealingChange { brake, ..self.change(handling, RETRY) };
+        let change = HealingChange { breaker, ..self.change(handling, RETRY) };
         HealingDecision::Wait(if is_new { escalate(change, self.rooms, &key, &why, None) } else { change })
     }
 
-    /// Returns why rules must request nothing: the incident inherited a takeover or a denial.
+    /// Returns why rules must request nothing, if a person took over an earlier incident or denied
+    /// its fix, and this incident has inherited that decision.
     fn inherited(&self) -> Option<String> {
         let incident = &self.state.incident;
         match &incident.taken {
             Some((by, _)) => Some(format!("{by} took over an earlier incident, and the problem is back")),
             None if incident.denied => {
-                Some("a fix for an earlier incident was denied; take over and hand back to ask again".into())
+                Some("a fix for an earlier incident was denied; to request it again, take over this incident and hand it back".into())
             }
             None => None,
         }
     }
 
-    fn course(
+    fn execution(
         &self,
         rule: &str,
         alert: &Alert,
         proposal: &ProposedSteps,
         with_person: Option<String>,
-    ) -> Course {
+    ) -> RuleExecution {
         let verify = proposal.verify.as_ref();
-        Course {
+        RuleExecution {
             id: self.request,
             rule: rule.to_string(),
             version: self.rules.version().to_string(),
@@ -199,33 +199,38 @@ impl Decider<'_> {
         }
     }
 
-    /// Starts a rule. Before its first request is submitted, this stores the circuit breaker,
-    /// the healing attempt and the id of the request.
-    fn start(&self, course: Course, brake: Brake, judgement: &Judgement) -> HealingDecision {
+    /// Decides to start a rule. The decision includes the circuit breaker, the healing attempt and
+    /// the id of the first request, so that they are stored before the request is submitted.
+    fn start(
+        &self,
+        execution: RuleExecution,
+        breaker: CircuitBreaker,
+        judgement: &Judgement,
+    ) -> HealingDecision {
         let (incident, now) = (&self.state.incident, self.now);
-        let (rule, id, heals) = (course.rule.clone(), course.id, course.heals());
+        let (rule, id, heals) = (execution.rule.clone(), execution.id, execution.heals());
         let because =
             judgement.looks.iter().map(|look| format!("{}: {} ({})", look.text, look.outcome, look.why));
         let body = json!({
             "incident": incident.id, "rule": rule, "place": judgement.place, "where": incident.group.to_string(),
-            "healing": id, "with_person": course.with_person, "because": because.collect::<Vec<_>>(),
+            "healing": id, "with_person": execution.with_person, "because": because.collect::<Vec<_>>(),
         });
         let actor = actor_of(incident).to_string();
         let entry = HealingEntry { kind: "incident.proposed", actor, request: None, body };
-        let handling = Handling { note: None, course: Some(course), ..self.state.handling.clone() };
+        let handling = Handling { note: None, execution: Some(execution), ..self.state.handling.clone() };
         let mut change = HealingChange::new(incident.clone(), handling, now);
         change.entries.push(entry);
         if heals {
             let proposed = incident.clone().proposed(&rule, id, now);
-            // `react` has already checked the incident and the circuit breaker. If either refuses
-            // now, do not start the rule.
-            let (Ok(proposed), Ok(brake)) = (proposed, brake.begin(now)) else {
+            // `react` has already checked that the incident and the circuit breaker allow a
+            // healing. If one of them refuses anyway, do not start the rule.
+            let (Ok(proposed), Ok(breaker)) = (proposed, breaker.begin(now)) else {
                 return HealingDecision::Nothing;
             };
             let target = incident.group.clone();
             let attempt = HealingAttempt { rule, target, at: now, healed: false, rolled_back: false };
             change.incident = proposed;
-            change.brake = Some(brake);
+            change.breaker = Some(breaker);
             change.started = Some((id, attempt));
         }
         HealingDecision::Start(submits_next(change, now))
@@ -244,7 +249,7 @@ fn why_not(judgement: &Judgement) -> String {
 /// Returns the time at which the reason to wait ends, if that time is known.
 fn ends_at(reason: &Reason, silenced_until: Option<Timestamp>) -> Option<Timestamp> {
     match reason {
-        Reason::Braked(Braked::Cooling { until }) => Some(*until),
+        Reason::CircuitBreaker(BreakerRefusal::Cooling { until }) => Some(*until),
         Reason::Capped(capped) => capped.until,
         Reason::Silenced { .. } => silenced_until,
         _ => None,
@@ -255,7 +260,7 @@ fn ends_at(reason: &Reason, silenced_until: Option<Timestamp>) -> Option<Timesta
 /// People are notified once per key, so it must not contain times that change.
 fn reason_key(reason: &Reason, rule: &str) -> String {
     match reason {
-        Reason::Braked(_) => format!("{rule}: blocked"),
+        Reason::CircuitBreaker(_) => format!("{rule}: blocked"),
         other => format!("{rule}: {other}"),
     }
 }

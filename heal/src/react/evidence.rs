@@ -16,8 +16,8 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Limits how many incidents are processed at the same time. With the pause after each incident,
-/// the rate is about ten incidents per second. This protects the cluster in an alert storm.
+/// Limits how many tasks collect evidence at the same time. With `PAUSE`, they handle about ten
+/// incidents per second, which protects the cluster in an alert storm.
 static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2));
 const PAUSE: Duration = Duration::from_millis(150);
 /// Maximum number of incidents that wait for evidence. Further incidents get none.

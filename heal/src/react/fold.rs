@@ -3,10 +3,10 @@
 
 use super::audit::{actor, actor_of, headline};
 use super::owners::Owners;
-use crate::event::{Event, Fingerprint, State};
 use crate::healer::{Healer, Rooms};
-use crate::incident::{Alert, Change, Group, Handling, Incident, STORM_INCIDENTS, assign_to_incident};
 use jiff::Timestamp;
+use ledger::event::{Event, Fingerprint, State};
+use ledger::incident::{Alert, Change, Group, Handling, Incident, STORM_INCIDENTS, assign_to_incident};
 use ledger::{
     Actor, AlertRow, BatchChanges, BatchKeys, BatchState, HealingEntry, IncidentId, IncidentRow, Result,
     Ticker, WaitingEvent, Wake,
@@ -19,8 +19,8 @@ const BATCH: u32 = 256;
 /// Minimum time between two batches.
 /// Each batch needs about a dozen SQL statements, regardless of its size.
 const GATHER: Duration = Duration::from_millis(10);
-/// How often to check for new events without a notification,
-/// and for alerts that have stopped flapping.
+/// Interval between checks for new events and for alerts that have stopped flapping. A notification
+/// triggers an earlier check.
 const POLL: Duration = Duration::from_secs(1);
 
 /// Applies new events until the process stops.
@@ -40,14 +40,14 @@ pub async fn work(healer: Healer) {
             Err(error) => Err(error),
         };
         match folded {
-            // More events are waiting.
-            // Pause for as long as this batch took, so that new events can still be received.
+            // More events are waiting. Pause for as long as this batch took, to leave the database
+            // time for receiving new events.
             Ok(BATCH) => {
                 tokio::time::sleep(began.elapsed()).await;
                 ticker.wait(Duration::ZERO);
             }
             Ok(_) => {}
-            Err(error) => tracing::warn!(%error, "could not apply events; trying again"),
+            Err(error) => tracing::warn!(%error, "could not assign events to incidents; trying again"),
         }
     }
 }
@@ -147,12 +147,17 @@ impl FoldBatch {
         let last = own.or_else(|| self.incidents.get(self.last.get(&group)?)).cloned();
         let fresh = IncidentId::new();
         let (alert, incident) = assign_to_incident(alert, change, last, group, fresh, now);
+        if incident.as_ref().is_some_and(|incident| incident.id == fresh)
+            && let Some(event) = &firing
+        {
+            self.opened.insert(fresh, event.clone());
+        }
+        self.keep(alert, change, incident, firing);
+    }
+
+    /// Adds a changed alert to the batch, and its incident if that has changed too.
+    fn keep(&mut self, alert: Alert, change: Change, incident: Option<Incident>, firing: Option<Event>) {
         if let Some(incident) = incident {
-            if incident.id == fresh
-                && let Some(event) = &firing
-            {
-                self.opened.insert(fresh, event.clone());
-            }
             self.last.insert(incident.group.clone(), incident.id);
             self.changed_incidents.insert(incident.id);
             self.incidents.insert(incident.id, incident);
@@ -168,9 +173,9 @@ impl FoldBatch {
         let flapping: Vec<Alert> = self.alerts.values().filter(|alert| alert.flapping).cloned().collect();
         for alert in flapping {
             if let (alert, Some(change)) = alert.settle(now) {
-                // This group is not used, because the alert already belongs to an incident.
-                let group = Group::Name { cluster: None, namespace: None, name: alert.name.clone() };
-                self.apply(alert, change, group, None, now);
+                let own = alert.incident.and_then(|id| self.incidents.get(&id)).cloned();
+                let incident = own.and_then(|incident| incident.apply_change(&alert, change, now));
+                self.keep(alert, change, incident, None);
             }
         }
     }

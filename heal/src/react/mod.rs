@@ -29,7 +29,7 @@ mod update;
 
 pub use notice::HealingNotice;
 pub use owners::Owners;
-pub use step::incident_of;
+pub use step::{incident_of, rule_of};
 
 use crate::Healer;
 use ledger::supervise;

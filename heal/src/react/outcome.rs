@@ -7,7 +7,9 @@ use super::notice::HealingNotice;
 use super::since::since;
 use super::update::{escalate, submits_next};
 use crate::healer::{Healer, Rooms};
-use crate::incident::{Course, Handling, HealingAttempt, HealingResult, Incident, Next, StepEnd, Task};
+use crate::incident::{
+    Handling, HealingAttempt, HealingResult, Incident, Next, RuleExecution, StepEnd, Task,
+};
 use crate::rules::Proposed;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
@@ -44,27 +46,30 @@ pub enum StepEvent {
 }
 
 impl StepEvent {
-    /// Returns what follows this event. `fresh` is the id for the next request.
-    fn next(&self, course: Course, incident: &Incident, fresh: RequestId, now: Timestamp) -> Next {
+    /// Returns what the rule does after this step event. `fresh` is the id for the next request.
+    fn next(&self, execution: RuleExecution, incident: &Incident, fresh: RequestId, now: Timestamp) -> Next {
         let is_taken = incident.attended_by().is_some();
         let next = match self {
-            StepEvent::RequestPending(_) => return Next::Go(course),
-            // An earlier request of `then` has changed the cluster, but this request was not done.
-            StepEvent::RequestEnded { end: StepEnd::NotDone, view, .. } if course.acted && !course.failed => {
+            StepEvent::RequestPending(_) => return Next::Go(execution),
+            // The current request was not executed, but an earlier request of `then` has already
+            // changed the cluster.
+            StepEvent::RequestEnded { end: StepEnd::NotDone, view, .. }
+                if execution.acted && !execution.failed =>
+            {
                 let is_unneeded = incident.active == 0 && view.steps.is_empty();
                 match view.request.state {
-                    RequestState::Cancelled if is_unneeded => course.skip_to_verify(now),
+                    RequestState::Cancelled if is_unneeded => execution.skip_to_verify(now),
                     // A person has stopped the rule, so nobody knows whether it would have helped.
                     RequestState::Denied | RequestState::Cancelled => Next::Over(HealingResult::NotDone),
                     _ if is_taken => Next::Over(HealingResult::NotDone),
-                    _ => course.ended(StepEnd::NotDone, fresh, now),
+                    _ => execution.ended(StepEnd::NotDone, fresh, now),
                 }
             }
             StepEvent::RequestEnded { end, .. } | StepEvent::Ended { end, .. } => {
-                course.ended(*end, fresh, now)
+                execution.ended(*end, fresh, now)
             }
-            StepEvent::Notify => course.ended(StepEnd::Done, fresh, now),
-            StepEvent::Verified { failed } => course.verified(failed.is_empty(), fresh, now),
+            StepEvent::Notify => execution.ended(StepEnd::Done, fresh, now),
+            StepEvent::Verified { failed } => execution.verified(failed.is_empty(), fresh, now),
         };
         match next {
             Next::Go(next) if is_taken => next.taken_over(now),
@@ -86,7 +91,7 @@ pub enum NextMove {
 pub async fn pause(
     healer: &Healer,
     id: IncidentId,
-    course: &Course,
+    execution: &RuleExecution,
     until: Timestamp,
     now: Timestamp,
 ) -> Result<NextMove> {
@@ -94,7 +99,7 @@ pub async fn pause(
     healer
         .ledger
         .change_incident(id, &none, now, |HealingState { incident, handling, .. }| {
-            let is_current = handling.course.as_ref() == Some(course);
+            let is_current = handling.execution.as_ref() == Some(execution);
             (is_current.then(|| HealingChange::new(incident, handling, until)), ())
         })
         .await?;
@@ -106,21 +111,21 @@ pub async fn pause(
 pub async fn record(
     healer: &Healer,
     incident: &Incident,
-    course: &Course,
+    execution: &RuleExecution,
     event: StepEvent,
     now: Timestamp,
 ) -> Result<NextMove> {
-    let seems_healed = course.heals()
-        && event.next(course.clone(), incident, course.id, now) == Next::Over(HealingResult::Effective);
+    let seems_healed = execution.heals()
+        && event.next(execution.clone(), incident, execution.id, now) == Next::Over(HealingResult::Effective);
     let by_drill = seems_healed && Box::pin(drill::has_removed_its_fault(&healer.ledger, incident)).await?;
     let none = since(&healer.rules.current(), Vec::new(), now);
     let progress = healer
         .ledger
         .change_incident(incident.id, &none, now, |state| {
-            if state.handling.course.as_ref() != Some(course) || state.incident.end.is_some() {
+            if state.handling.execution.as_ref() != Some(execution) || state.incident.end.is_some() {
                 return (None, NextMove::Wait);
             }
-            let change = follow_up(&healer.rooms, state, course, event, by_drill, now);
+            let change = follow_up(&healer.rooms, state, execution, event, by_drill, now);
             (Some(change), NextMove::Continue)
         })
         .await?;
@@ -132,17 +137,17 @@ pub async fn record(
 fn follow_up(
     rooms: &Rooms,
     mut state: HealingState,
-    course: &Course,
+    execution: &RuleExecution,
     event: StepEvent,
     by_drill: bool,
     now: Timestamp,
 ) -> HealingChange {
     let mut handling = state.handling.clone();
     if let StepEvent::RequestPending(view) | StepEvent::RequestEnded { view, .. } = &event {
-        state.incident = with_times(state.incident, course, view);
+        state.incident = with_times(state.incident, execution, view);
         handling.request = Some(view.request.id);
     }
-    let mut ending = course.clone();
+    let mut ending = execution.clone();
     match &event {
         StepEvent::RequestPending(view) => {
             let waits_for = Some((view.request.id, Some(view.request.state)));
@@ -160,7 +165,7 @@ fn follow_up(
                 (handling.note, handling.unplanned) = (note.clone(), about.clone());
             }
             for healing in &mut state.incident.healings {
-                healing.has_no_request |= course.task == Task::Ask { request: healing.request };
+                healing.has_no_request |= execution.task == Task::Ask { request: healing.request };
             }
         }
         StepEvent::Notify => {}
@@ -171,7 +176,7 @@ fn follow_up(
     }
     let next = match event.next(ending.clone(), &state.incident, RequestId::new(), now) {
         _ if by_drill => {
-            handling.note = Some("the drill had to remove its fault itself".into());
+            handling.note = Some("no fix worked in time, so the drill removed its own fault".into());
             Next::Over(HealingResult::Ineffective)
         }
         next => next,
@@ -182,21 +187,22 @@ fn follow_up(
     let group = state.incident.group.clone();
     let change = match next {
         Next::Go(next) => {
-            handling.course = Some(next);
+            handling.execution = Some(next);
             submits_next(HealingChange::new(state.incident, handling, now), now)
         }
         Next::Over(result) => conclude(rooms, state, handling, &ending, result, now),
     };
-    match course.current() {
+    match execution.current() {
         Some(Proposed::Action { action, parameters, .. }) if matches!(event, StepEvent::Notify) => {
             let text = |name: &str| parameters.get(name).and_then(Value::as_str);
             let (room, text) = (text("room").unwrap_or_default(), text("text"));
-            let key = format!("{}:{}:{}", course.id, course.failed, course.step);
+            let key = format!("{}:{}:{}", execution.id, execution.failed, execution.step);
             if action == "escalate" {
-                let why = text.map_or_else(|| format!("rule \"{}\" notifies you", course.rule), String::from);
+                let why =
+                    text.map_or_else(|| format!("rule \"{}\" notifies you", execution.rule), String::from);
                 return escalate(change, rooms, &key, &why, Some(room));
             }
-            let (incident, rule) = (change.incident.clone(), course.rule.clone());
+            let (incident, rule) = (change.incident.clone(), execution.rule.clone());
             let notice = json!(HealingNotice::Message { incident, rule, text: text.map(String::from) });
             let places = rooms.named(room, group.cluster());
             let messages =
@@ -208,7 +214,7 @@ fn follow_up(
 }
 
 /// Records in the incident the times at which the rule's first request was approved and started.
-fn with_times(incident: Incident, course: &Course, view: &RequestView) -> Incident {
+fn with_times(incident: Incident, execution: &RuleExecution, view: &RequestView) -> Incident {
     let request = &view.request;
     let approved = match request.decision {
         Decision::Allow { .. } => Some(request.created_at),
@@ -217,11 +223,11 @@ fn with_times(incident: Incident, course: &Course, view: &RequestView) -> Incide
     let undecided =
         matches!(request.state, RequestState::Awaiting | RequestState::Denied | RequestState::Expired);
     let incident = match approved.filter(|_| !undecided) {
-        Some(at) => incident.clone().approved(course.id, at).unwrap_or(incident),
+        Some(at) => incident.clone().approved(execution.id, at).unwrap_or(incident),
         None => incident,
     };
     match view.steps.first() {
-        Some(step) => incident.clone().acted(course.id, step.intended_at).unwrap_or(incident),
+        Some(step) => incident.clone().acted(execution.id, step.intended_at).unwrap_or(incident),
         None => incident,
     }
 }
@@ -231,80 +237,44 @@ fn conclude(
     rooms: &Rooms,
     state: HealingState,
     mut handling: Handling,
-    course: &Course,
+    execution: &RuleExecution,
     result: HealingResult,
     now: Timestamp,
 ) -> HealingChange {
-    let rule = &course.rule;
-    handling.course = None;
-    if !course.heals() {
+    let rule = &execution.rule;
+    handling.execution = None;
+    if !execution.heals() {
         handling.rests = Some(format!("rule \"{rule}\" has notified people"));
         return HealingChange::new(state.incident, handling, now);
     }
-    let kind = match result {
-        HealingResult::Effective => "incident.helped",
-        HealingResult::Ineffective => "incident.not_helped",
-        HealingResult::NotDone => "incident.not_done",
-    };
     if result == HealingResult::NotDone {
         // Do not ask people again about the same incident after they have denied a request.
         handling.rests =
             Some(handling.note.clone().unwrap_or_else(|| "the request was not carried out".into()));
     }
-    let before = state.brake(rule);
+    let before = state.breaker(rule);
     let was_blocked = before.blocked.is_some();
-    let brake = match result {
+    let breaker = match result {
         HealingResult::NotDone => before.abandon(now),
         other => before.end(other == HealingResult::Effective, now),
     };
     // If a person has unblocked the rule in the meantime, do not change the circuit breaker.
-    let brake = brake.ok();
-    let blocked = brake.as_ref().filter(|brake| brake.blocked.is_some() && !was_blocked).cloned();
+    let breaker = breaker.ok();
+    let blocked = breaker.as_ref().filter(|breaker| breaker.blocked.is_some() && !was_blocked).cloned();
     let mut incident = state.incident;
-    for healing in incident.healings.iter_mut().filter(|healing| healing.request == course.id) {
-        healing.is_partial = result == HealingResult::NotDone && course.acted;
+    for healing in incident.healings.iter_mut().filter(|healing| healing.request == execution.id) {
+        healing.is_partial = result == HealingResult::NotDone && execution.acted;
     }
-    let incident = incident.clone().concluded(course.id, result, now).unwrap_or(incident);
-    let (id, target) = (incident.id, incident.group.to_string());
-    let attempt = state
-        .attempts
-        .into_iter()
-        .rfind(|attempt| attempt.rule == *rule && attempt.target == incident.group)
-        .unwrap_or_else(|| HealingAttempt {
-            rule: rule.clone(),
-            target: incident.group.clone(),
-            at: now,
-            healed: false,
-            rolled_back: false,
-        });
-    let attempt = HealingAttempt {
-        healed: result == HealingResult::Effective,
-        rolled_back: course.rolled_back,
-        ..attempt
-    };
-    let actor = actor_of(&incident).to_string();
-    let entry = |kind, body| HealingEntry { kind, actor: actor.clone(), request: Some(course.id), body };
-    // Everybody who may read the first request sees this entry. Leave out notes about later steps,
-    // whose targets these readers may not be allowed to see.
-    let note = handling.note.as_ref().filter(|_| handling.request == Some(course.id));
-    let mut entries = vec![entry(
-        kind,
-        json!({
-            "incident": id, "rule": rule, "where": target, "result": result.as_str(),
-            "note": note, "end": incident.end,
-        }),
-    )];
+    let incident = incident.clone().concluded(execution.id, result, now).unwrap_or(incident);
+    let id = incident.id;
+    let attempt = ended_attempt(state.attempts, &incident, execution, result, now);
+    let entries = conclusion_entries(&incident, &handling, execution, result, blocked.is_some());
     if blocked.is_some() {
-        entries.push(entry("rule.blocked", json!({ "rule": rule, "where": target, "incident": id })));
         handling.called.insert(format!("{rule}: blocked"));
     }
-    if incident.end.is_some() {
-        let body = json!({ "incident": id, "end": incident.end, "times": incident.times });
-        entries.push(entry("incident.ended", body));
-    }
     let change = HealingChange {
-        brake,
-        ended: Some((course.id, result, attempt)),
+        breaker,
+        ended: Some((execution.id, result, attempt)),
         entries,
         ..HealingChange::new(incident, handling, now)
     };
@@ -314,5 +284,59 @@ fn conclude(
         blocked.ineffective,
         id.short(),
     );
-    escalate(change, rooms, &format!("{}:blocked", course.id), &why, None)
+    escalate(change, rooms, &format!("{}:blocked", execution.id), &why, None)
+}
+
+/// Returns the rule's last attempt for the incident's target, with its result.
+fn ended_attempt(
+    attempts: Vec<HealingAttempt>,
+    incident: &Incident,
+    execution: &RuleExecution,
+    result: HealingResult,
+    now: Timestamp,
+) -> HealingAttempt {
+    let begun = attempts.into_iter().rfind(|one| one.rule == execution.rule && one.target == incident.group);
+    HealingAttempt {
+        rule: execution.rule.clone(),
+        target: incident.group.clone(),
+        at: begun.map_or(now, |attempt| attempt.at),
+        healed: result == HealingResult::Effective,
+        rolled_back: execution.rolled_back,
+    }
+}
+
+/// Returns the audit log entries for the end of a rule.
+fn conclusion_entries(
+    incident: &Incident,
+    handling: &Handling,
+    execution: &RuleExecution,
+    result: HealingResult,
+    blocks_rule: bool,
+) -> Vec<HealingEntry> {
+    let (id, rule, target) = (incident.id, &execution.rule, incident.group.to_string());
+    let kind = match result {
+        HealingResult::Effective => "incident.helped",
+        HealingResult::Ineffective => "incident.not_helped",
+        HealingResult::NotDone => "incident.not_done",
+    };
+    let actor = actor_of(incident).to_string();
+    let entry = |kind, body| HealingEntry { kind, actor: actor.clone(), request: Some(execution.id), body };
+    // Log the note only if it is about the rule's first request. Everybody who may read that
+    // request sees this entry, but may not be allowed to see the targets of later steps.
+    let note = handling.note.as_ref().filter(|_| handling.request == Some(execution.id));
+    let mut entries = vec![entry(
+        kind,
+        json!({
+            "incident": id, "rule": rule, "where": target, "result": result.as_str(),
+            "note": note, "end": incident.end,
+        }),
+    )];
+    if blocks_rule {
+        entries.push(entry("rule.blocked", json!({ "rule": rule, "where": target, "incident": id })));
+    }
+    if incident.end.is_some() {
+        let body = json!({ "incident": id, "end": incident.end, "times": incident.times });
+        entries.push(entry("incident.ended", body));
+    }
+    entries
 }

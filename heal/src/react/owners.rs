@@ -46,7 +46,8 @@ impl Owners {
                 event.subject.node = event.subject.node.or_else(|| home.node.clone());
                 home.workload.as_ref()
             }
-            // Alerts often arrive after their pod was deleted.
+            // Alerts often arrive after their pod was deleted, so find the workload by the pod's
+            // name.
             None => {
                 pods.values().filter_map(|other| other.workload.as_ref()).find(|one| names_pod(one, &pod))
             }
@@ -90,7 +91,7 @@ impl Owners {
     }
 }
 
-/// Returns true if the controller of this workload gives its pods such a name.
+/// Whether `pod` has the form of the names that this workload's controller gives its pods.
 fn names_pod((kind, name): &(String, String), pod: &str) -> bool {
     let Some(suffix) = pod.strip_prefix(name.as_str()).and_then(|rest| rest.strip_prefix('-')) else {
         return false;

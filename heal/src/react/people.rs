@@ -62,7 +62,7 @@ fn apply(
     let by_person = json!({ "incident": id, "person": person });
     let (incident, entry, silences) = match intervention {
         Intervention::TakeOver => (incident.take(person, now)?, entry("incident.taken", by_person), vec![]),
-        Intervention::HandBack => (incident.give_back()?, entry("incident.given_back", by_person), vec![]),
+        Intervention::HandBack => (incident.hand_back()?, entry("incident.given_back", by_person), vec![]),
         Intervention::Silence { lasts, why } => {
             let silence =
                 Silence::new(Uuid::now_v7(), Matcher::of(&incident.group), now, *lasts, person, why)?;
@@ -92,7 +92,7 @@ fn apply(
     handling.interventions.drain(..handling.interventions.len().saturating_sub(MAX_INTERVENTIONS - 1));
     handling.interventions.push((now, format!("{person} {did}")));
     // Do not cancel a pending request. The rule ends when the request is finished.
-    let waits_for = handling.course.as_ref().and(handling.request).map(|request| (request, None));
+    let waits_for = handling.execution.as_ref().and(handling.request).map(|request| (request, None));
     Ok(HealingChange {
         waits_for,
         silences,
@@ -101,7 +101,7 @@ fn apply(
     })
 }
 
-/// Returns the silence of a target that lasts longest. Maintenance does not count.
+/// Returns the longest-lasting silence of a target. Ignores maintenance windows.
 pub fn silence_of<'a>(group: &Group, silences: &'a [Silence]) -> Option<&'a Silence> {
     silences_of(group, silences).max_by_key(|silence| silence.until)
 }
@@ -122,19 +122,19 @@ pub async fn unblock(
     now: Timestamp,
 ) -> Result<Vec<String>> {
     let mut unblocked = Vec::new();
-    for brake in healer.ledger.blocked().await? {
-        let title = brake.rule;
-        if brake.target != *group || rule.is_some_and(|rule| rule != title) {
+    for breaker in healer.ledger.blocked().await? {
+        let title = breaker.rule;
+        if breaker.target != *group || rule.is_some_and(|rule| rule != title) {
             continue;
         }
-        let done = healer.ledger.unblock(&title, group, now, |brake| {
+        let done = healer.ledger.unblock(&title, group, now, |breaker| {
             // Another person may have unblocked the rule in the meantime.
-            let brake = brake.unblock(&person.0, now).ok()?;
+            let breaker = breaker.unblock(&person.0, now).ok()?;
             let body = json!({
                 "rule": title, "where": group.to_string(), "place": group.key(), "person": person,
             });
             let actor = actor.to_string();
-            Some((brake, HealingEntry { kind: "rule.unblocked", actor, request: None, body }))
+            Some((breaker, HealingEntry { kind: "rule.unblocked", actor, request: None, body }))
         });
         if done.await? {
             unblocked.push(title);

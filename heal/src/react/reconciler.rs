@@ -11,7 +11,7 @@ use crate::healer::Healer;
 use crate::incident::{Alert, Handling, Incident};
 use crate::rules::Rules;
 use jiff::Timestamp;
-use ledger::{Heard, IncidentId, RequestId, Result, Ticker, Wake};
+use ledger::{IncidentId, RequestId, Result, Ticker, Wake, Wakeups};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 use tokio::sync::broadcast::Receiver;
@@ -34,7 +34,7 @@ pub async fn work(healer: Healer) {
     let mut wakes = healer.ledger.wakes();
     let mut ticker =
         Ticker::new(POLL, &healer.stop).woken_by(wakes.resubscribe(), |wake| *wake == Wake::Incident, GATHER);
-    let (mut heard, mut next_scan) = (Heard::default(), Instant::now());
+    let (mut heard, mut next_scan) = (Wakeups::default(), Instant::now());
     let mut tasks: JoinSet<()> = JoinSet::new();
     let mut busy: HashMap<task::Id, IncidentId> = HashMap::new();
     loop {
@@ -42,7 +42,8 @@ pub async fn work(healer: Healer) {
             goes_on = ticker.next() => if !goes_on { break },
             Some(ended) = tasks.join_next_with_id() => {
                 let task = ended.map_or_else(|error| error.id(), |(task, ())| task);
-                // Check the incident again, because it could not be claimed while this task ran.
+                // Check the incident again, because it could not be claimed while its previous task
+                // was running.
                 heard.incidents.extend(busy.remove(&task));
                 ticker.wait(Duration::ZERO);
                 continue;
@@ -65,10 +66,10 @@ pub async fn work(healer: Healer) {
             tracing::warn!(%error, "could not claim incidents; trying again");
             Vec::new()
         });
-        // If the limit was reached, other incidents may still be due.
-        // Keep their notifications for the next round.
+        // Keep the notifications for the next round if the limit of claims was reached, because
+        // more incidents may be due.
         if claimed.len() < limit {
-            heard = Heard::default();
+            heard = Wakeups::default();
             if now >= next_scan {
                 next_scan = now + POLL;
             }
@@ -91,7 +92,7 @@ pub async fn work(healer: Healer) {
 }
 
 /// Adds received notifications to `heard`. Returns whether some notifications were lost.
-fn is_behind(wakes: &mut Receiver<Wake>, heard: &mut Heard) -> bool {
+fn is_behind(wakes: &mut Receiver<Wake>, heard: &mut Wakeups) -> bool {
     let mut is_behind = false;
     loop {
         match wakes.try_recv() {
@@ -116,13 +117,13 @@ pub async fn reconcile(
         if incident.end.is_some() {
             return Ok(());
         }
-        let next = match &handling.course {
+        let next = match &handling.execution {
             None => {
                 is_new = true;
                 Box::pin(try_rules(healer, incident.id, now)).await?
             }
-            Some(course) => {
-                let step = step::run(healer, &incident, course, std::mem::take(&mut is_new), now);
+            Some(execution) => {
+                let step = step::run(healer, &incident, execution, std::mem::take(&mut is_new), now);
                 match Box::pin(step).await? {
                     NextMove::Wait => None,
                     NextMove::Continue => healer.ledger.incident(incident.id).await?,
@@ -141,7 +142,7 @@ pub async fn reconcile(
 async fn try_rules(healer: &Healer, id: IncidentId, now: Timestamp) -> Result<Option<(Incident, Handling)>> {
     let alerts = healer.ledger.alerts(id).await?;
     let rules = healer.rules.current();
-    let (facts, titles) = find_out(healer, &rules, &alerts).await;
+    let (facts, titles) = evaluate_conditions(healer, &rules, &alerts).await;
     let started = healer
         .ledger
         .change_incident(id, &since(&rules, titles, now), now, |state| {
@@ -168,7 +169,11 @@ async fn try_rules(healer: &Healer, id: IncidentId, now: Timestamp) -> Result<Op
 
 /// Evaluates the conditions of all rules that match an alert.
 /// Also returns the titles of these rules.
-async fn find_out(healer: &Healer, rules: &Rules, alerts: &[(Alert, Event)]) -> (HealingFacts, Vec<String>) {
+async fn evaluate_conditions(
+    healer: &Healer,
+    rules: &Rules,
+    alerts: &[(Alert, Event)],
+) -> (HealingFacts, Vec<String>) {
     let (mut facts, mut titles) = (HealingFacts::default(), Vec::new());
     for (_, event) in alerts {
         let concerned = rules.concerned(event);

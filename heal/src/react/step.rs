@@ -6,46 +6,49 @@ use super::condition;
 use super::outcome::{NextMove, REQUEST_POLL, StepEvent, pause, record};
 use super::request::asked;
 use crate::healer::Healer;
-use crate::incident::{Alert, Course, Incident, Reason, StepEnd, Storm, Task};
+use crate::incident::{Alert, Incident, Reason, RuleExecution, StepEnd, Storm, Task};
 use crate::language::ast::{Check, List};
 use crate::rules::{Proposed, Truth};
 use actions::gate::Submitted;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Ask, Asks, Decided, Decision, IncidentId, LedgerError, Related, Request, RequestId, RequestState,
+    Ask, Asks, Decided, Decision, IncidentId, LedgerError, Request, RequestId, RequestOrigin, RequestState,
     RequestView, Result, Run, Target, WaitingIncident,
 };
 
 /// Time between two evaluations of `verify`.
 const VERIFY_EVERY: SignedDuration = SignedDuration::from_secs(2);
+/// Precedes the name of the rule in the reason of a request. Do not change the text, because
+/// [`rule_of`] reads stored requests.
+const BEFORE_RULE: &str = ", rule \"";
 
 /// Runs the current step.
 /// `is_new` means that the rule has just started, so its request cannot exist yet.
 pub async fn run(
     healer: &Healer,
     incident: &Incident,
-    course: &Course,
+    execution: &RuleExecution,
     is_new: bool,
     now: Timestamp,
 ) -> Result<NextMove> {
     let done = |end| StepEvent::Ended { end, note: None, about: None };
-    match course.task {
+    match execution.task {
         Task::Ask { request } => {
             let view = if is_new { None } else { healer.ledger.view(request).await? };
             match view {
-                None => Box::pin(submit(healer, incident, course, request, is_new, now)).await,
-                Some(view) => follow(healer, incident, course, view, now).await,
+                None => Box::pin(submit(healer, incident, execution, request, is_new, now)).await,
+                Some(view) => follow(healer, incident, execution, view, now).await,
             }
         }
-        Task::Tell => record(healer, incident, course, StepEvent::Notify, now).await,
-        Task::Wait { until } if now < until => pause(healer, incident.id, course, until, now).await,
-        Task::Wait { .. } => record(healer, incident, course, done(StepEnd::Done), now).await,
+        Task::Tell => record(healer, incident, execution, StepEvent::Notify, now).await,
+        Task::Wait { until } if now < until => pause(healer, incident.id, execution, until, now).await,
+        Task::Wait { .. } => record(healer, incident, execution, done(StepEnd::Done), now).await,
         Task::Verify { until } => {
-            let failed = verify(healer, course).await?;
+            let failed = verify(healer, execution).await?;
             if failed.is_empty() || now >= until {
-                return record(healer, incident, course, StepEvent::Verified { failed }, now).await;
+                return record(healer, incident, execution, StepEvent::Verified { failed }, now).await;
             }
-            pause(healer, incident.id, course, (now + VERIFY_EVERY).min(until), now).await
+            pause(healer, incident.id, execution, (now + VERIFY_EVERY).min(until), now).await
         }
     }
 }
@@ -55,15 +58,15 @@ pub async fn run(
 async fn submit(
     healer: &Healer,
     incident: &Incident,
-    course: &Course,
+    execution: &RuleExecution,
     request: RequestId,
     is_new: bool,
     now: Timestamp,
 ) -> Result<NextMove> {
     let ended = |end, why: String, about: Option<(String, Target)>| {
-        record(healer, incident, course, StepEvent::Ended { end, note: Some(why), about }, now)
+        record(healer, incident, execution, StepEvent::Ended { end, note: Some(why), about }, now)
     };
-    let Some(Proposed::Action { action, target, parameters, note }) = course.current() else {
+    let Some(Proposed::Action { action, target, parameters, note }) = execution.current() else {
         return ended(StepEnd::Failed, "the rule has no such step".into(), None).await;
     };
     let asked = match asked(&healer.clusters, action, target.as_ref(), parameters).await {
@@ -74,7 +77,7 @@ async fn submit(
         }
     };
     let about = Some((asked.action.to_string(), asked.target.clone()));
-    // An alert storm may have begun after the rule started.
+    // Check for an alert storm again, because one may have begun after the rule started.
     let storm = match incident.group.cluster() {
         Some(cluster) if !is_new => healer.ledger.storm(cluster).await?,
         _ => Storm::Calm,
@@ -83,30 +86,34 @@ async fn submit(
     let (id, actor) = (incident.id, actor_of(incident));
     let name = incident.names.first().map_or("", String::as_str);
     let note = if note.is_empty() { String::new() } else { format!(" ({note})") };
-    let why =
-        format!("incident {}: {name} at {}, rule \"{}\"{note}", id.short(), incident.group, course.rule);
+    let why = format!(
+        "incident {}: {name} at {}{BEFORE_RULE}{}\"{note}",
+        id.short(),
+        incident.group,
+        execution.rule
+    );
     let ask = Ask {
         line: asked.line,
         parameters: asked.parameters,
         why: Some(why),
-        with_person: course.with_person.clone().or_else(stormy),
+        with_person: execution.with_person.clone().or_else(stormy),
         ..Ask::new(format!("incident:{id}:{request}"), actor, asked.action, asked.target)
     };
     let shown = healer.rooms.of(incident.group.cluster());
     let waiting = WaitingIncident { incident: id, request, shown, due_at: now + REQUEST_POLL };
-    match healer.gate.submit(ask, &Related::Heals(waiting), now).await? {
+    match healer.gate.submit(ask, &RequestOrigin::Rule(waiting), now).await? {
         Submitted::Request { request, .. } => {
             // When the request changes, the reconciler checks the incident again.
             if matches!(request.state, RequestState::Awaiting | RequestState::Approved) {
                 return Ok(NextMove::Wait);
             }
             match healer.ledger.view(request.id).await? {
-                Some(view) => follow(healer, incident, course, view, now).await,
+                Some(view) => follow(healer, incident, execution, view, now).await,
                 None => Ok(NextMove::Wait),
             }
         }
-        Submitted::NoPlan(why) => ended(StepEnd::Failed, why, about).await,
-        Submitted::Nothing(why) => ended(StepEnd::Nothing, why, about).await,
+        Submitted::NotFound(why) | Submitted::NoPlan(why) => ended(StepEnd::Failed, why, about).await,
+        Submitted::NoChange(why) => ended(StepEnd::Nothing, why, about).await,
         Submitted::Refused(refusal) => ended(StepEnd::NotDone, refusal.to_string(), about).await,
     }
 }
@@ -118,11 +125,17 @@ pub fn incident_of(request: &Request) -> Option<IncidentId> {
     key.split_once(':')?.0.parse().ok()
 }
 
+/// Returns the name of the rule that submitted this request, as the request's reason states it.
+pub fn rule_of(request: &Request) -> Option<&str> {
+    let why = request.ask.why.as_deref().filter(|_| request.ask.actor.is_alert())?;
+    Some(why.rsplit_once(BEFORE_RULE)?.1.split_once('"')?.0)
+}
+
 /// Records the current state of the step's request.
 async fn follow(
     healer: &Healer,
     incident: &Incident,
-    course: &Course,
+    execution: &RuleExecution,
     view: RequestView,
     now: Timestamp,
 ) -> Result<NextMove> {
@@ -135,19 +148,21 @@ async fn follow(
     let end = match request.state {
         RequestState::Succeeded if request.has_succeeded => StepEnd::Done,
         RequestState::Succeeded => StepEnd::Failed,
-        // A drill always ends with a rollback, so this is a success.
+        // A drill always ends with a rollback, so its rollback counts as a success.
         RequestState::RolledBack if request.plan.fault().is_some() => StepEnd::Done,
         RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => StepEnd::Failed,
-        // The temporary change is verified and in effect. Do not wait until it ends.
+        // A temporary change counts as done once it is verified and in effect. The rule does not
+        // wait for its end.
         RequestState::Running if request.plan.temporary_until(&view.steps).is_some() => StepEnd::Done,
-        // The run waits for a person's decision about a failure. Do not wait for this decision.
+        // If the run waits for a person's decision about a failure, the step counts as failed. The
+        // rule does not wait for the decision.
         RequestState::Running if stuck.is_some() => StepEnd::Failed,
         RequestState::Denied
         | RequestState::Expired
         | RequestState::Cancelled
         | RequestState::Refused
         | RequestState::Planned => StepEnd::NotDone,
-        RequestState::Awaiting if incident.active == 0 && !course.failed => {
+        RequestState::Awaiting if incident.active == 0 && !execution.failed => {
             let why = Some("the alert has resolved");
             if let Decided::Refused(refusal) =
                 healer.gate.cancel(request.id, &request.ask.actor, why, now).await?
@@ -158,7 +173,7 @@ async fn follow(
         }
         RequestState::Awaiting | RequestState::Approved | RequestState::Running | RequestState::Verifying => {
             let pending = StepEvent::RequestPending(Box::new(view));
-            return record(healer, incident, course, pending, now).await.map(|_| NextMove::Wait);
+            return record(healer, incident, execution, pending, now).await.map(|_| NextMove::Wait);
         }
     };
     let reason = request.note.clone().or(stuck).or_else(|| match &request.decision {
@@ -173,17 +188,18 @@ async fn follow(
         None => state,
     };
     let note = format!("{}: {result}", request.plan.summary);
-    record(healer, incident, course, StepEvent::RequestEnded { end, note, view: Box::new(view) }, now).await
+    record(healer, incident, execution, StepEvent::RequestEnded { end, note, view: Box::new(view) }, now)
+        .await
 }
 
 /// Returns the failed checks of `verify`. A check that cannot be evaluated counts as failed.
-async fn verify(healer: &Healer, course: &Course) -> Result<Vec<String>> {
-    let Some(verify) = &course.verify else { return Ok(Vec::new()) };
+async fn verify(healer: &Healer, execution: &RuleExecution) -> Result<Vec<String>> {
+    let Some(verify) = &execution.verify else { return Ok(Vec::new()) };
     let checks: List<Check> = serde_json::from_value(verify.checks.clone()).map_err(|error| {
         LedgerError::Corrupt { what: "read the checks of a rule", why: error.to_string() }
     })?;
-    let alert = healer.ledger.alert(course.fingerprint).await?;
-    let event = healer.ledger.alert_event(course.fingerprint).await?;
+    let alert = healer.ledger.alert(execution.fingerprint).await?;
+    let event = healer.ledger.alert_event(execution.fingerprint).await?;
     let mut failed = Vec::new();
     for check in &checks.items {
         let (what, answer) = match (&check.value, &event) {
@@ -208,6 +224,6 @@ async fn verify(healer: &Healer, course: &Course) -> Result<Vec<String>> {
             failed.push(format!("{what}: {}", answer.why));
         }
     }
-    tracing::debug!(rule = course.rule, ?failed, "verified a healing");
+    tracing::debug!(rule = execution.rule, ?failed, "verified a healing");
     Ok(failed)
 }

@@ -10,12 +10,13 @@ use serde_json::json;
 /// If a worker does not renew its claim on an incident for this long, another replica takes over.
 pub const LEASE: SignedDuration = SignedDuration::from_secs(15);
 
-/// If the next step is a request, makes the incident wait for it. The caller submits the request
-/// right after storing the change. The incident is due again after [`LEASE`], in case the caller
-/// crashes. If no alert is active any more, the incident stays due, because the request must be
-/// cancelled.
+/// Makes the incident wait for the rule's next request, if the next step is one. The caller must
+/// submit the request right after storing the change. In case the caller crashes, the incident is
+/// due again after [`LEASE`].
+///
+/// An incident without active alerts stays due, so that the request gets cancelled.
 pub fn submits_next(mut change: HealingChange, now: Timestamp) -> HealingChange {
-    let task = change.handling.course.as_ref().map(|course| &course.task);
+    let task = change.handling.execution.as_ref().map(|execution| &execution.task);
     let Some(Task::Ask { request }) = task.cloned() else { return change };
     change.handling.request = Some(request);
     if change.incident.active > 0 {

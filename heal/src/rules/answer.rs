@@ -86,9 +86,9 @@ fn numbers(operator: Operator, bound: f64, samples: &[f64]) -> ConditionResult {
     }
 }
 
-/// Compares the value that a regular expression finds in the output of a command.
-/// If it finds nothing, the output is converted from a table to rows of the form `Header: value`,
-/// and searched again. So `Use%: ([0-9]+)%` finds the column `Use%` in the output of `df`.
+/// Finds a value in the output of a command with a regular expression, and compares it. If nothing
+/// matches, reads the output as a table and searches its cells as `Header: value`. So
+/// `Use%: ([0-9]+)%` finds the column `Use%` in the output of `df`.
 fn printed(expression: &str, operator: Operator, value: &Value, output: &str) -> ConditionResult {
     let Ok(regex) = pattern::search(expression) else {
         return unknown("the regular expression is not valid");
@@ -100,8 +100,8 @@ fn printed(expression: &str, operator: Operator, value: &Value, output: &str) ->
     let Some(text) = find(output).or_else(|| find(&rows(output))) else {
         return unknown("the output does not match");
     };
-    // Secrets are recognised by the name before them, and the matched text may lack that name. So
-    // show the value only if it is still visible after hiding the secrets in the whole output.
+    // The value may be a secret that only the name before it reveals as one. So hide the secrets in
+    // the whole output, and show the value only if it is still there.
     let is_open = hide(output).contains(&text) || hide(&rows(output)).contains(&text);
     let visible = shown(&if is_open { hide(&text) } else { HIDDEN.into() });
     let why = format!("the value is {visible}");

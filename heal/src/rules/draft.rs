@@ -70,7 +70,7 @@ pub fn draft(incident: &Incident, changes: &[ManualRequest], questions: &[String
     let groups = groups(changes);
     groups.iter().for_each(|group| draft.add(group));
     if !changes.iter().any(|change| change.succeeded) {
-        draft.by_hand("Petrel has no change to show you. Write the first step here");
+        draft.by_hand("Petrel recorded no successful change for this incident. Write the first step here");
     }
     let DraftParts { subject, parameters, steps, .. } = draft;
     text.push_str(&format!(

@@ -53,8 +53,8 @@ impl RulesHandle {
         self.inner.current.load_full()
     }
 
-    /// Returns the errors in the current files. In this case,
-    /// Petrel continues to use the last valid rules. Returns `None` if the files are valid.
+    /// Returns the errors in the current files, or `None` if the files are valid. While there are
+    /// errors, Petrel continues to use the last valid rules.
     pub fn refused(&self) -> Option<Arc<String>> {
         self.inner.refused.load_full()
     }

@@ -14,8 +14,8 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 pub struct Past {
     /// When the rule last healed the same target successfully.
     pub healed: Option<Timestamp>,
-    /// When the rule submitted earlier requests for the same workload, for the same namespace,
-    /// for the same cluster, and overall.
+    /// The times of the rule's earlier requests for each scope: the same workload, namespace or
+    /// cluster, and overall.
     pub asked: BTreeMap<LimitScope, Vec<Timestamp>>,
 }
 
@@ -143,7 +143,7 @@ impl fmt::Display for Judgement {
                 } else {
                     "with a person's approval, because a condition is unknown"
                 };
-                writeln!(f, "  The rule applies and requests, {how}:")?;
+                writeln!(f, "  The rule applies. It requests these steps, {how}:")?;
                 for (place, step) in proposal.then.iter().enumerate() {
                     writeln!(f, "    {}. {step}", place + 1)?;
                 }

@@ -6,7 +6,7 @@ use std::fmt;
 pub enum Truth {
     Yes,
     No,
-    /// The condition could not be evaluated. This never counts as yes.
+    /// The condition could not be evaluated. An unknown condition never counts as true.
     Unknown,
 }
 

@@ -187,7 +187,7 @@ fn target(text: &str, given: &Given, event: &Event) -> Result<Target, Unresolved
             let (kind, name) = words.split_once('/').unwrap_or((ANY, words));
             (kind.to_string(), name.to_string(), namespace)
         }
-        // `check` rejects these values as targets.
+        // The checker has already rejected numbers, durations and switches as targets.
         Given::Number(_) | Given::Change(_) | Given::Duration(_) | Given::Switch(_) => {
             return Err(Unresolved::Subject { word: "target", step: text.into() });
         }

@@ -54,11 +54,11 @@ impl Rules {
         let mut rules = Rules::default();
         let mut hash = Sha256::new();
         let mut reports = Vec::new();
-        let mut places: BTreeMap<String, String> = BTreeMap::new();
+        let mut places: BTreeMap<String, (&str, _)> = BTreeMap::new();
         let mut named: BTreeMap<(&str, String), &str> = BTreeMap::new();
         let parsed: Vec<_> = files.iter().map(|file| parse(&file.source)).collect();
-        // Rules can call the runbooks of all files. Skip files with errors here.
-        // The loop below reports them.
+        // Compile the runbooks of all files first, because any rule can call them. Skip files with
+        // errors, which the next loop reports.
         let runbooks = parsed.iter().filter(|(_, problems)| problems.is_empty());
         let runbooks = runbooks.flat_map(|(tree, _)| &tree.runbooks);
         rules.runbooks = runbooks.map(|runbook| compile(&runbook.value)).collect();
@@ -75,7 +75,8 @@ impl Rules {
             let objectives = tree.objectives.iter().map(|one| ("objective", &one.value.name));
             for (kind, name) in runbooks.chain(inspections).chain(logs).chain(objectives) {
                 let first = named.insert((kind, name.value.clone()), &file.name);
-                // If both are in the same file, `check` has already reported this.
+                // Report only duplicate names in different files. `check` reports duplicates within
+                // a file.
                 if let Some(first) = first.filter(|first| *first != file.name) {
                     let message = format!("there is already a {kind} \"{}\" in {first}", name.value);
                     problems.push(Problem::error(name.span, message));
@@ -86,23 +87,25 @@ impl Rules {
             rules.logs.extend(tree.logs.iter().map(|log| log::compile(&log.value)));
             for text in tree.rules.into_iter().map(|rule| rule.value) {
                 let (line, _) = Problem::error(text.span, "").position(&file.source);
-                let place = format!("{}:{line}", file.name);
                 let title = text.title();
-                // If both are in the same file, `check` has already reported this.
-                if let Some(first) =
-                    places.get(&title).filter(|first| !first.starts_with(&format!("{}:", file.name)))
-                {
+                // Report only duplicate rules in different files. `check` reports duplicates within
+                // a file.
+                if let Some((first, at)) = places.get(&title).filter(|(first, _)| *first != file.name) {
                     problems.push(
-                        Problem::error(text.span, format!("there is already a rule \"{title}\" at {first}"))
-                            .help("limits and history are stored by name; use another name"),
+                        Problem::error(
+                            text.span,
+                            format!("there is already a rule \"{title}\" at {first}:{at}"),
+                        )
+                        .help("limits and history are stored by name; use another name"),
                     );
                 }
-                places.entry(title.clone()).or_insert_with(|| place.clone());
+                places.entry(title.clone()).or_insert((file.name.as_str(), line));
                 // Invalid filters are ignored here, because `check` reports them.
                 let filter = text.on.value.filter.as_ref().map(Predicate::compile);
                 let then = Prepared::all(&text.then.value, catalogue);
                 let otherwise = text.otherwise.as_ref().map(|list| Prepared::all(&list.value, catalogue));
                 let otherwise = otherwise.unwrap_or_default();
+                let place = format!("{}:{line}", file.name);
                 rules.add(Rule { title, place, filter: filter.flatten(), then, otherwise, text });
             }
             for problem in problems {

@@ -122,8 +122,8 @@ fn only_one_person_can_take_over_an_incident_until_it_is_handed_back() {
     let incident = incident.take("ann", at(20)).unwrap();
     let refused = incident.clone().take("bob", at(21)).unwrap_err();
     assert_eq!(refused.to_string(), "ann has already taken over the incident");
-    let free = incident.clone().give_back().unwrap();
-    assert_eq!(free.clone().give_back().unwrap_err(), IncidentRefusal::NotTaken);
+    let free = incident.clone().hand_back().unwrap();
+    assert_eq!(free.clone().hand_back().unwrap_err(), IncidentRefusal::NotTaken);
     assert_eq!(over(incident, &alert, 60).end, Some(End::TakenOver { by: "ann".into() }));
     assert_eq!(
         over(free.escalate("#oncall").unwrap(), &alert, 60).end,
@@ -195,7 +195,7 @@ proptest! {
                     Ok(changed.unwrap_or(incident))
                 }
                 Move::Take => incident.take("ann", at(second)),
-                Move::GiveBack => incident.give_back(),
+                Move::GiveBack => incident.hand_back(),
                 Move::Propose => {
                     let request = request_id(incident.healings.len() as u128);
                     incident.proposed("r", request, at(second))

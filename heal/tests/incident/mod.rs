@@ -1,7 +1,7 @@
 //! Tests alerts and incidents with a simulated clock.
 
 mod alert;
-mod brake;
+mod breaker;
 mod life;
 mod quiet;
 mod react;

@@ -2,7 +2,7 @@
 
 use super::*;
 use heal::incident::{
-    Braked, Caps, Matcher, Reaction, Reason, Silence, Situation, Storm, StormCounts, react,
+    BreakerRefusal, Caps, Matcher, Reaction, Reason, Silence, Situation, Storm, StormCounts, react,
 };
 use heal::rules::{Past, RuleFacts, RuleVerdict, Rules};
 
@@ -34,7 +34,7 @@ fn calm((incident, verdict): &(Incident, RuleVerdict)) -> Situation<'_> {
         hidden_by: None,
         flapping: false,
         storm: Storm::Calm,
-        brake: Ok(()),
+        breaker: Ok(()),
         capped: None,
         limits_forged: false,
     }
@@ -89,12 +89,12 @@ fn rules_wait_during_a_silence_a_node_failure_a_takeover_a_pause_and_at_a_limit(
         words(Situation { incident: &taken, ..calm(&scene) }),
         "rest: bob has taken over the incident"
     );
-    let braked = Situation { brake: Err(&Braked::UnderWay), ..calm(&scene) };
-    assert_eq!(words(braked), "rest: this rule is already healing this target");
+    let refusal = Situation { breaker: Err(&BreakerRefusal::UnderWay), ..calm(&scene) };
+    assert_eq!(words(refusal), "rest: this rule is already healing this target");
     let caps = Caps { cluster: 0, ..Caps::default() };
     let capped = caps.reached("r", &group("x"), &[], at(0)).unwrap();
     let capped = Situation { capped: Some(&capped), ..calm(&scene) };
-    assert_eq!(words(capped), "rest: the limit of healings per cluster is 0");
+    assert_eq!(words(capped), "rest: the limit of automatic fixes per cluster is 0");
     let not = Situation { verdict: &RuleVerdict::Not, ..calm(&scene) };
     assert_eq!(words(not), "rest: the rule does not apply");
 }
@@ -102,8 +102,8 @@ fn rules_wait_during_a_silence_a_node_failure_a_takeover_a_pause_and_at_a_limit(
 #[test]
 fn people_are_notified_if_a_rule_is_blocked_or_lacks_information() {
     let scene = scene();
-    let blocked = Braked::Blocked { since: at(0), times: 3 };
-    let blocked = Situation { brake: Err(&blocked), ..calm(&scene) };
+    let blocked = BreakerRefusal::Blocked { since: at(0), times: 3 };
+    let blocked = Situation { breaker: Err(&blocked), ..calm(&scene) };
     assert!(words(blocked).starts_with("escalate: blocked since"));
     let stuck = verdict(&crate::rules::alert("A", &[("namespace", "shop")]));
     let stuck = Situation { verdict: &stuck, ..calm(&scene) };
@@ -113,8 +113,8 @@ fn people_are_notified_if_a_rule_is_blocked_or_lacks_information() {
 #[test]
 fn nobody_is_notified_about_silenced_incidents_or_those_that_somebody_took_over() {
     let scene = scene();
-    let blocked = Braked::Blocked { since: at(0), times: 3 };
+    let blocked = BreakerRefusal::Blocked { since: at(0), times: 3 };
     let taken = scene.0.clone().take("bob", at(1)).unwrap();
-    let situation = Situation { brake: Err(&blocked), incident: &taken, ..calm(&scene) };
+    let situation = Situation { breaker: Err(&blocked), incident: &taken, ..calm(&scene) };
     assert_eq!(words(situation), "rest: bob has taken over the incident");
 }

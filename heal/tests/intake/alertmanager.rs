@@ -120,7 +120,7 @@ fn the_fingerprint_is_stored_so_it_must_never_change() {
     let event = event(
         json!({"alertname": "KubePodCrashLooping", "namespace": "shop", "pod": "checkout-0", "severity": "critical"}),
     );
-    // Another program computed this value from the definition of fingerprints.
+    // Another program computed the expected fingerprint from the documented definition.
     assert_eq!(event.fingerprint.to_string(), "bffaf359ddb698c0e58229b89f8a3d59");
 }
 

@@ -108,7 +108,7 @@ const REFERENCE: &str = include_str!("../../../docs/HEALING.md");
 
 #[test]
 fn every_rule_in_the_documentation_is_valid_and_formatted() {
-    // The page marks rules by code blocks without a language.
+    // In docs/HEALING.md, rules are in code blocks without a language tag.
     let blocks = REFERENCE.split("\n```").skip(1).step_by(2).filter_map(|block| block.strip_prefix('\n'));
     let rules: Vec<String> =
         blocks.filter(|block| block.contains(" {\n")).map(|block| format!("{block}\n")).collect();

@@ -34,7 +34,7 @@ fn nesting_is_bounded() {
         filter(&format!("{}severity > 1{}", "(".repeat(20_000), ")".repeat(20_000))),
         filter(&format!("{}severity > 1", "not ".repeat(20_000))),
     ] {
-        assert!(problems(&deep)[0].message.contains("nests deeper than 32"));
+        assert!(problems(&deep)[0].message.contains("nested more than 32 levels deep"));
     }
     let allowed = filter(&format!("{}severity > 1{}", "not (".repeat(16), ")".repeat(16)));
     assert_eq!(problems(&allowed), []);

@@ -23,7 +23,7 @@ fn mistakes_in_inspections_are_explained() {
         ("inspection \"limits\" { }", "a built-in check has this name"),
         ("inspection \"a\" { in \"x\" in \"y\" }", "`in` is written twice"),
         ("inspection \"a\" { check log(\"x\", within: 5m) > 3 }", "an inspection can only check `promql(…)`"),
-        ("inspection \"a\" { check promql(\"up\") == 1 on \"n1\" }", "only commands run on nodes"),
+        ("inspection \"a\" { check promql(\"up\") == 1 on \"n1\" }", "only an `exec` check can run on nodes"),
         ("inspection \"a\" { severity 3 }", "expected a clause of the inspection, found `severity`"),
         ("inspection \"a\" { }\ninspection \"a\" { }", "there are two inspections \"a\""),
         ("inspection \"a\" { check limits", "expected `}`"),

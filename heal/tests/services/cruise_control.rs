@@ -18,7 +18,7 @@ struct CruiseControl {
     started: Vec<String>,
     is_stopped: bool,
     copies: Copies,
-    /// Whether brokers never receive the data that they lack.
+    /// Whether brokers are stuck, so that they never receive their missing data.
     is_stuck: bool,
     /// Whether a topic has the replication factor 1.
     has_single_copy: bool,

@@ -131,7 +131,8 @@ async fn a_rebuilt_node_gets_a_new_disk_and_nothing_starts_while_copies_are_miss
     let refused = env.ask("elasticsearch-rebuild-pod pod/es-1").await.unwrap_err();
     assert!(refused.contains("Some indices have only one copy."), "{refused}");
 
-    // With this setting, as during the restart of a node, Elasticsearch copies no missing data.
+    // Allow only primary shards to be allocated, as during the restart of a node. Elasticsearch
+    // then copies no missing data.
     elasticsearch.lock().unwrap().settings.insert(ENABLED.into(), json!("primaries"));
     env.practice.delete("v1", "Pod", Some("default"), "es-0");
     env.practice.settled().await;

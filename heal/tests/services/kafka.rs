@@ -7,7 +7,7 @@ use practice::Product;
 use serde_json::json;
 
 /// Creates a Kafka cluster in which no partition is under-replicated, but two have only one copy.
-/// Its operator forgets restarts.
+/// Its operator does not carry out requested restarts.
 async fn environment(name: &str) -> Environment {
     let practice = practice("web").await;
     for definition in practice::definitions(Product::Strimzi) {

@@ -21,7 +21,7 @@ use axum::{
 };
 use heal::rules::RulesHandle;
 use jiff::Timestamp;
-use ledger::{Ask, Ledger, Related, RequestId, RequestState, RequestView, Target, testing};
+use ledger::{Ask, Ledger, RequestId, RequestOrigin, RequestState, RequestView, Target, testing};
 use practice::{Practice, PracticeConfig};
 use prometheus_client::metrics::histogram::Histogram;
 use sandbox::Sandbox;
@@ -111,7 +111,7 @@ impl Environment {
             target: Target { cluster, namespace, kind: named.kind, name: named.name, uid: None },
             ..testing::ask("")
         };
-        match self.gate.submit(ask, &Related::Nothing, Timestamp::now()).await.expect("an answer") {
+        match self.gate.submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an answer") {
             Submitted::Request { request, .. } => Ok(request.id),
             other => Err(format!("{other:?}")),
         }
@@ -144,8 +144,8 @@ impl Environment {
         found.unwrap_or_else(|| panic!("there is no {kind} {name}"))
     }
 
-    /// Asserts that a stopped resize has restored the template of a StatefulSet, and that
-    /// Kubernetes does not restart its first pod, which already has 2 GiB of memory.
+    /// Asserts that a stopped resize has restored the template of a StatefulSet. Kubernetes must
+    /// not restart the first pod, which was already resized to 2 GiB.
     async fn assert_resize_has_stopped(&self, name: &str) {
         self.practice.settled().await;
         let memory = |pod: &Value| pod["spec"]["containers"][0]["resources"]["limits"]["memory"].clone();

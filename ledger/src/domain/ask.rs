@@ -10,11 +10,10 @@ pub struct Ask {
     /// The idempotency key of the caller. Submitting it again returns the same request.
     pub key: String,
     pub actor: Actor,
-    /// The person behind the identity. Machines also have a name here.
+    /// The name of the person behind the identity. For a machine, the name of the machine.
     pub person: Person,
-    /// The groups that the person had only from the identity provider. The gate copies them into
-    /// the request, because the person's session can end before the run starts. Never show these
-    /// groups.
+    /// The person's groups that come only from the identity provider. The request keeps a copy,
+    /// because the person's session can end before the run starts. Never show these groups.
     pub oidc_groups: Vec<String>,
     /// The chat room that shows the card first. `None` for the API.
     pub place: Option<Place>,
@@ -26,7 +25,7 @@ pub struct Ask {
     pub why: Option<String>,
     /// The number of the ticket that explains the change.
     pub ticket: Option<String>,
-    /// Whether the person asked with `break-glass`. The policy has special rules for that.
+    /// Whether the person used `break-glass`, for which the policy has special rules.
     pub break_glass: bool,
     /// Whether to plan and show the change without executing it.
     pub dry_run: bool,

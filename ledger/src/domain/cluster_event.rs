@@ -17,7 +17,8 @@ pub struct ClusterEvent {
     /// The message of the event, with secrets removed.
     pub message: String,
     pub warning: bool,
-    /// The minimum number of occurrences. Several controllers can report the same event.
+    /// How often the event occurred. This is a lower bound, because several controllers can report
+    /// the same event.
     pub times: i32,
     #[serde(rename = "first_at")]
     pub first: Timestamp,
@@ -29,10 +30,10 @@ pub struct ClusterEvent {
 #[derive(Clone, Debug)]
 pub struct EventSearch {
     pub cluster: String,
-    /// `None` selects all namespaces. An empty name selects cluster-scoped objects.
+    /// The namespace to search, or `None` for all. An empty name selects cluster-scoped objects.
     pub namespace: Option<String>,
-    /// Kind and name of an object. Also selects the objects that it owns, and other objects with
-    /// the same name.
+    /// Selects events about the object with this kind and name, about the objects that it owns, and
+    /// about other objects with the same name.
     pub object: Option<(String, String)>,
     pub reason: Option<String>,
     /// Words that the message must contain in this order. The beginning of a word is enough.

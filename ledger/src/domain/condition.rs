@@ -24,7 +24,7 @@ pub enum Condition {
     NotCrashLooping { object: ObjectRef },
     /// The object with this uid no longer exists.
     Gone {
-        /// The reference must have a `uid`.
+        /// The object that must be gone. The reference must have a `uid`.
         object: ObjectRef,
     },
     /// The autoscaler can read its metric.
@@ -36,12 +36,12 @@ pub enum Condition {
         object: ObjectRef,
         /// JSON pointer (RFC 6901), such as `/spec/paused`.
         pointer: String,
-        /// `null` also matches a missing field.
+        /// The expected value of the field. `null` also matches a missing field.
         equals: Value,
     },
-    /// For drills: somebody has repaired the fault, so the field no longer has the value `from`, or
-    /// the object is deleted. If nobody repairs it in time, or somebody cancels the drill, the
-    /// runner undoes the fault, but only if the field still has this value.
+    /// Holds when somebody has repaired a drill's fault: the field no longer has the value `from`,
+    /// or the object is deleted. After a timeout or cancellation, the runner undoes the fault if it
+    /// is still there.
     Changed {
         object: ObjectRef,
         /// JSON pointer (RFC 6901).

@@ -34,7 +34,8 @@ pub enum Decision {
     Needs { rule: String, quorum: Quorum },
 }
 
-/// Stored decisions are recognised by this text. Do not change it.
+/// The reason of a refusal that demands a pull request. Do not change the text, because Petrel
+/// recognises stored decisions by it.
 const NEEDS_PULL_REQUEST: &str = "This change must be made in the manifests. Open a pull request for it.";
 const NEEDS_WHY: &str = "This needs a reason: add --why \"...\".";
 
@@ -45,7 +46,8 @@ impl Decision {
     }
 
     pub fn needs_pull_request(&self) -> bool {
-        // Compare only the end, because the reason may start with the name of a target.
+        // Compare only the end of the reason, because the reason may start with the name of a
+        // target.
         matches!(self, Decision::Refuse { reason, .. } if reason.ends_with(NEEDS_PULL_REQUEST))
     }
 
@@ -66,7 +68,7 @@ pub enum Refusal {
     /// The request is in a state that no longer allows this.
     TooLate {
         state: String,
-        /// The end of a sentence, such as `already approved by bob, 12 s ago`.
+        /// The reason as the end of a sentence, such as `already approved by bob, 12 s ago`.
         because: String,
     },
     /// Requesters cannot vote on their own requests.

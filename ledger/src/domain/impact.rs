@@ -27,7 +27,7 @@ impl fmt::Display for Risk {
 
 /// The impact of a change.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Blast {
+pub struct BlastRadius {
     /// Number of pods that are replaced, removed or added.
     pub pods: u32,
     #[serde(default)]
@@ -54,9 +54,16 @@ pub struct Blast {
     pub reverted_in_s: Option<u32>,
 }
 
-impl Blast {
+impl BlastRadius {
     /// The label of the fact that contains the number of changed objects, such as `100 Nodes`.
     pub const OBJECTS: &str = "Objects";
+    /// The beginning of the note about pods that fail before the change.
+    pub const ALREADY_FAILING: &str = "pods are already failing";
+
+    /// Whether pods were already failing when Petrel made the plan.
+    pub fn was_failing(&self) -> bool {
+        self.notes.iter().any(|note| note.starts_with(BlastRadius::ALREADY_FAILING))
+    }
 
     /// The number of changed pods as a percentage of the pods before. Can exceed 100. Returns 0 if
     /// the workload had no pods.
@@ -71,7 +78,7 @@ impl Blast {
         let count = |pods: u32| if pods == 1 { "1 pod".to_string() } else { format!("{pods} pods") };
         match (self.pods, self.of, self.change) {
             (0, _, _) => {
-                let objects = self.facts.iter().find(|(label, _)| label == Blast::OBJECTS);
+                let objects = self.facts.iter().find(|(label, _)| label == BlastRadius::OBJECTS);
                 objects.map_or_else(|| "no pods".to_string(), |(_, count)| count.clone())
             }
             (pods, 0, PodChange::Added) => format!("adds {}", count(pods)),
@@ -106,7 +113,7 @@ mod tests {
 
     #[test]
     fn the_impact_says_whether_pods_come_or_go() {
-        let blast = |pods, of, change| Blast { pods, of, change, ..Blast::default() };
+        let blast = |pods, of, change| BlastRadius { pods, of, change, ..BlastRadius::default() };
         for (blast, words, percent) in [
             (blast(498, 2, PodChange::Added), "adds 498 pods (2 → 500)", 24_900),
             (blast(1, 0, PodChange::Added), "adds 1 pod", 0),
@@ -121,9 +128,9 @@ mod tests {
 
     #[test]
     fn a_change_of_nodes_does_not_look_as_if_it_had_no_impact() {
-        let facts = vec![(Blast::OBJECTS.to_string(), "100 Nodes".to_string())];
-        let blast = Blast { facts, ..Blast::default() };
+        let facts = vec![(BlastRadius::OBJECTS.to_string(), "100 Nodes".to_string())];
+        let blast = BlastRadius { facts, ..BlastRadius::default() };
         assert_eq!(blast.words(), "100 Nodes");
-        assert_eq!(Blast { pods: 2, of: 2, ..blast }.words(), "2 of 2 pods (100 %)");
+        assert_eq!(BlastRadius { pods: 2, of: 2, ..blast }.words(), "2 of 2 pods (100 %)");
     }
 }

@@ -12,15 +12,16 @@ use uuid::Uuid;
 const MAX_DIFFERENCES: usize = 5;
 /// Maximum length of a value in a difference, in characters.
 const LONGEST_VALUE: usize = 60;
-/// The start of the placeholder for a secret in a configuration. `(hidden a1.1f3c9a2b)` contains
-/// the beginning of the key's id, and the beginning of the hash.
+/// The start of the placeholder that replaces a secret in a configuration. In `(hidden
+/// a1.1f3c9a2b)`, `a1` is the beginning of the key's id, and the rest is the beginning of the
+/// secret's hash.
 pub const HASHED: &str = "(hidden ";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct KnownObject {
     pub cluster: String,
     pub kind: String,
-    /// `None` for cluster-scoped kinds.
+    /// The namespace, or `None` for cluster-scoped kinds.
     pub namespace: Option<String>,
     pub name: String,
     pub uid: Uuid,
@@ -46,7 +47,7 @@ pub struct ObjectDetails {
     /// Number of pods that a workload should have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub desired: Option<u32>,
-    /// `Running` or `Bound`, for example. Nodes have `Ready` or `NotReady`.
+    /// The object's phase, such as `Running` or `Bound`. Nodes have `Ready` or `NotReady`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub phase: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -92,8 +93,8 @@ pub struct SeenObject {
     pub object: KnownObject,
     /// A hash of the object and its configuration. A new watcher compares it to find changes.
     pub digest: i64,
-    /// Configurations of the object since the last batch, oldest first. Empty for kinds without
-    /// versions.
+    /// The configurations that the watcher has seen since it last stored the object, oldest first.
+    /// Empty for kinds whose versions Petrel does not keep.
     #[serde(skip)]
     pub configurations: Vec<SeenConfiguration>,
 }
@@ -117,7 +118,8 @@ pub struct ObjectVersion {
     pub kind: String,
     pub namespace: String,
     pub name: String,
-    /// Counts from 1, and continues if an object is deleted and created again.
+    /// The number of the version, from 1. The numbering continues if an object is deleted and
+    /// created again.
     pub number: u32,
     pub at: Timestamp,
     /// Who changed the object, as in `managedFields`: `kubectl-edit`, `argocd-controller` or
@@ -140,7 +142,8 @@ impl SeenConfiguration {
     }
 }
 
-/// What one of the [`differences`] is about, in the order in which people see them.
+/// The kind of a changed field in [`differences`]. Changes are shown in the order of these
+/// variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ChangedField {
     Image,
@@ -150,7 +153,8 @@ pub enum ChangedField {
 }
 
 impl ChangedField {
-    /// Looks only at the name of the field, because values can contain any word.
+    /// Classifies a difference by the name of its field. Ignores the values, because they can
+    /// contain any word.
     pub fn of(difference: &str) -> ChangedField {
         let field = difference.split(": ").next().unwrap_or_default();
         match field.split_once(" of ").unwrap_or((field, field)) {

@@ -8,7 +8,7 @@ pub struct ObjectRef {
     /// Group and version, such as `apps/v1` or `v1`.
     pub api_version: String,
     pub kind: String,
-    /// `None` for cluster-scoped kinds.
+    /// The namespace, or `None` for cluster-scoped kinds.
     pub namespace: Option<String>,
     pub name: String,
     /// If set, the runner refuses to change an object with another uid.

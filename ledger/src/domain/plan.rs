@@ -3,10 +3,11 @@
 
 use super::digest::hash;
 use super::mask::Mask;
-// This import does not go through `crate`, because only this folder may construct a `MaskedStep`.
+// Import `MaskedStep` from its module and not from `crate`, because only code in `domain` may
+// construct one.
 use super::step::MaskedStep;
 use crate::{
-    Blast, Condition, Digest, Formula, Keys, ObjectRef, Phase, Read, Risk, Step, StepRecord, StepState,
+    BlastRadius, Condition, Digest, Formula, Keys, ObjectRef, Phase, Read, Risk, Step, StepRecord, StepState,
     Target, Verify,
 };
 use jiff::{SignedDuration, Timestamp};
@@ -37,7 +38,7 @@ pub struct Plan<S = Step> {
     pub steps: Vec<S>,
     /// Unified diff of the server-side dry run. Empty if the plan changes nothing.
     pub diff: String,
-    pub blast: Blast,
+    pub blast: BlastRadius,
     pub risk: Risk,
     /// Previous values of the changed fields.
     pub prior: Value,
@@ -68,10 +69,10 @@ pub struct Flow {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum UndoWhen {
-    /// Only if a person chooses to undo.
+    /// Undo the changes only if a person asks for it.
     #[default]
     Asked,
-    /// After a failure, or when somebody stops the run.
+    /// Undo the changes after a failure, or when somebody stops the run.
     AfterFailure,
     /// The changes are temporary. Undo them after the last step, after a failure or a cancellation.
     Always,
@@ -107,8 +108,8 @@ impl<S> Plan<S> {
 }
 
 impl<S: AsRef<Step>> Plan<S> {
-    /// Returns the objects whose state people can see in the plan or its run. These are the objects
-    /// that the planner read, and those that steps change, wait for, or show to approvers.
+    /// Returns the objects whose state the plan or its run reveals. These are all objects that the
+    /// planner read, or that a step changes, waits for or shows.
     pub fn objects(&self) -> BTreeSet<ObjectRef> {
         let (mut objects, mut reads) = (self.flow.reads.clone(), BTreeSet::new());
         for step in self.steps.iter().flat_map(|step| step.as_ref().with_inner()) {
@@ -128,8 +129,8 @@ impl<S: AsRef<Step>> Plan<S> {
         objects
     }
 
-    /// Returns the [`Target::key`] of the target and of each object that the steps change. Objects
-    /// that are only known during the run are missing.
+    /// Returns the [`Target::key`] of the target and of each object that the steps change. Omits
+    /// objects that are only determined during the run.
     pub fn changed(&self) -> BTreeSet<String> {
         let changes = self.steps.iter().flat_map(|step| step.as_ref().changes());
         let objects = changes.map(|object| Target {
@@ -150,9 +151,9 @@ impl<S: AsRef<Step>> Plan<S> {
         }
     }
 
-    /// Returns the `on stop` blocks to execute if the run ends now. These are the blocks whose
-    /// `OnStop` step the run has already passed, last block first. Their step indexes refer to
-    /// [`Phase::Stop`]. Returns nothing if all steps are done.
+    /// Returns the `on stop` blocks to execute if the run ends now, last block first. A block
+    /// applies once the run has passed its `OnStop` step, unless the run is complete. Step indexes
+    /// refer to [`Phase::Stop`].
     pub fn on_stop(&self, records: &[StepRecord]) -> Vec<StopBlock<'_>> {
         let is_over = |index: u32| {
             records.iter().any(|record| {
@@ -175,8 +176,8 @@ impl<S: AsRef<Step>> Plan<S> {
         passed
     }
 
-    /// Returns the end time of a temporary change. Returns `None` unless the run has reached its
-    /// last step, which waits for that time. `records` are the checkpoints of the run.
+    /// Returns when a temporary change ends. Returns `None` unless the run has reached its last
+    /// step, which waits for that time.
     pub fn temporary_until(&self, records: &[StepRecord]) -> Option<Timestamp> {
         let Step::Wait { conditions, within_s } = self.steps.last()?.as_ref() else { return None };
         let is_pause = matches!(conditions.as_slice(), [Condition::Live { until: None, fails: None, .. }]);
@@ -187,8 +188,8 @@ impl<S: AsRef<Step>> Plan<S> {
         (self.flow.undo == UndoWhen::Always && is_pause).then_some(ends)
     }
 
-    /// Returns the indexes of the undo steps for changes that this run made. `records` are the
-    /// checkpoints of the run.
+    /// Returns the indexes of the undo steps for the changes that the run has made, according to
+    /// its `records`.
     pub fn undoable(&self, records: &[StepRecord]) -> Vec<usize> {
         // A change with an unknown result may have happened, so it counts as done.
         let done = |index: usize| {
@@ -242,12 +243,11 @@ impl Plan {
     }
 
     /// Returns the digest that an approval is bound to (G3). It covers the target, the steps, the
-    /// changes, the undo steps and the conditions. It ignores what can vary although the change is
-    /// the same: the `resourceVersion`, the impact, the wording, and line numbers and unchanged
-    /// lines of the diff.
+    /// changes, the undo steps and the conditions.
     ///
-    /// People see the digest next to the masked plan. The digest is keyed, so that nobody can use
-    /// it to brute-force a short secret.
+    /// The digest ignores details that can differ for the same change: the `resourceVersion`, the
+    /// impact, the wording, and the diff's line numbers and context. It is keyed, because people
+    /// who see it could otherwise brute-force a short secret.
     pub fn digest(&self, keys: &Keys) -> Digest {
         let signature = keys.sign(DIGEST, &self.approved());
         let tag = signature.rsplit(':').next().and_then(|tag| tag.parse().ok());
@@ -295,7 +295,7 @@ mod tests {
         let same = Plan {
             resource_version: "999".into(),
             summary: "said otherwise".into(),
-            blast: Blast { pods: 7, ..plan.blast.clone() },
+            blast: BlastRadius { pods: 7, ..plan.blast.clone() },
             ..plan.clone()
         };
         let keys = test_keys();

@@ -93,9 +93,8 @@ impl RunQuestion {
         }
     }
 
-    /// Returns the answer that people must confirm with a passkey. This applies only if approving
-    /// the request required a passkey. The other answers need no passkey, because they stop the
-    /// run, undo it, or follow the approved plan.
+    /// Returns the answer that needs a passkey, if approving the request needed one. Answers that
+    /// only stop the run, undo it or follow the approved plan never need a passkey.
     pub fn needs_passkey(&self, decision: &Decision) -> Option<RunChoice> {
         let choice = match self.asks {
             Asks::Approval { .. } => RunChoice::Approve,
@@ -105,8 +104,8 @@ impl RunQuestion {
         matches!(decision, Decision::Needs { quorum, .. } if quorum.passkey).then_some(choice)
     }
 
-    /// Returns the answer that decides, or `None` while more approvals are needed. `given` are the
-    /// answers to this question, oldest first. Approvals are counted like votes.
+    /// Returns the answer that settles this question, or `None` while more approvals are needed.
+    /// Approvals are counted like votes. `given` must be sorted oldest first.
     pub fn settled(&self, requester: &Person, given: &[GivenChoice]) -> Option<GivenChoice> {
         let quorum = match &self.asks {
             Asks::Approval { quorum, .. } if !quorum.groups.is_empty() => quorum,

@@ -63,7 +63,7 @@ impl RequestState {
     /// Returns the state as people read it. The API, metrics and the database use `as_str`.
     pub fn word(self) -> &'static str {
         match self {
-            // People would confuse "rolled back" with the action `rollback`.
+            // Say "undone", because people would confuse "rolled back" with the action `rollback`.
             RequestState::RolledBack => "undone",
             state => state.as_str(),
         }
@@ -89,6 +89,8 @@ pub struct Request {
     pub state: RequestState,
     /// Why the request is in this state, such as `denied by bob: not during the sale`.
     pub note: Option<String>,
+    /// How the run failed, if the state alone does not say so. Like `note`, it is not signed (G10).
+    pub failure: Option<RunFailure>,
     /// The request can never run after this time (G2). Set while it is awaiting or approved.
     pub expires_at: Option<Timestamp>,
     /// Who cancelled the request. If it is running, the runner stops at the next safe point.
@@ -105,9 +107,13 @@ pub struct Request {
 /// for the planned start does not count.
 pub const APPROVAL_LASTS_S: i64 = 15 * 60;
 
+/// The start of the note of a denied request. A name follows.
+pub const DENIED_BY: &str = "denied by ";
+/// The start of the note that [`Request::cancel`] writes. A name follows.
+pub const CANCELLED_BY: &str = "cancelled by ";
+
 /// How a run ended.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "ended", rename_all = "snake_case")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
     /// The change is verified.
     Succeeded,
@@ -121,6 +127,40 @@ pub enum Ended {
     Unknown(String),
     /// Somebody cancelled the run. The text lists which steps were done.
     Cancelled(String),
+    /// The run failed in a way that cards explain. The text is the full report.
+    With(RunFailure, String),
+}
+
+/// A failure that needs other advice than the state of its request suggests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RunFailure {
+    /// Verification failed, and the change may still be in effect.
+    Unverified,
+    /// Verification failed, and the change was undone.
+    UnverifiedUndone,
+    /// Verification failed, and the change was undone, but the target still has a problem.
+    UnverifiedUnhealthy,
+    /// Petrel gave up an undo. The request gets the state `Unknown`, so that Petrel alerts people.
+    UndoFailed,
+}
+
+names!(RunFailure {
+    Unverified = "unverified",
+    UnverifiedUndone = "unverified_undone",
+    UnverifiedUnhealthy = "unverified_unhealthy",
+    UndoFailed = "undo_failed",
+});
+
+impl RunFailure {
+    /// Returns the state in which the request ends.
+    pub fn state(self) -> RequestState {
+        match self {
+            RunFailure::Unverified => RequestState::Failed,
+            RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy => RequestState::RolledBack,
+            RunFailure::UndoFailed => RequestState::Unknown,
+        }
+    }
 }
 
 impl Request {
@@ -144,22 +184,23 @@ impl Request {
             policy,
             state: RequestState::Planned,
             note: None,
+            failure: None,
             expires_at: None,
             cancel: None,
             has_succeeded: false,
             created_at: now,
             updated_at: now,
         };
-        request.decided(now)
+        request.apply_decision(now)
     }
 
-    /// Adds a vote. `votes` are the earlier votes on this revision. Refuses votes that are late,
-    /// repeated, for another plan, from the requester, or from people who may not approve. Also
-    /// refuses a vote without the cluster's name if the policy demands it.
+    /// Adds a vote to the earlier `votes` on this revision. Refuses votes that are late, repeated
+    /// or for another plan, and votes by the requester or by people who may not approve. The policy
+    /// can also require the voter to type the cluster's name.
     pub fn vote(self, votes: &[Vote], vote: &Vote) -> Result<Request, Refusal> {
-        self.in_time(vote.at)?;
+        self.check_not_expired(vote.at)?;
         let (RequestState::Awaiting, Decision::Needs { quorum, .. }) = (self.state, &self.decision) else {
-            return Err(self.too_late(vote.at));
+            return Err(self.too_late_refusal(vote.at));
         };
         let is_asker = vote.person == self.ask.person || vote.actor == self.ask.actor;
         // For requests by a pipeline, the person who started the pipeline cannot vote either.
@@ -169,7 +210,7 @@ impl Request {
         // A typed vote does not say which plan it is for. It may have waited in the inbox while the
         // plan changed, so refuse a vote that is older than the current plan.
         let is_older = self.revision > 1
-            && self.expires_at.is_some_and(|end| later(vote.at, quorum.within_s.into()) < end);
+            && self.expires_at.is_some_and(|end| add_seconds(vote.at, quorum.within_s.into()) < end);
         if vote.digest != self.digest || is_older {
             return Err(Refusal::PlanChanged);
         }
@@ -188,14 +229,14 @@ impl Request {
         let tally = tally(quorum, &self.ask.person, &all);
         Ok(match tally {
             Tally::Waiting { .. } => Request { updated_at: to_the_microsecond(vote.at), ..self },
-            Tally::Denied { by } => self.to(
+            Tally::Denied { by } => self.with_state(
                 RequestState::Denied,
-                Some(with_reason(format!("denied by {by}"), vote.reason.as_deref())),
+                Some(with_reason(format!("{DENIED_BY}{by}"), vote.reason.as_deref())),
                 vote.at,
             ),
             Tally::Approved => {
                 let names: Vec<&str> = all.iter().map(|vote| vote.person.0.as_str()).collect();
-                self.approved(format!("approved by {}", names.join(" and ")), vote.at)
+                self.into_approved(format!("approved by {}", names.join(" and ")), vote.at)
             }
         })
     }
@@ -209,34 +250,36 @@ impl Request {
         why: Option<&str>,
         now: Timestamp,
     ) -> Result<Request, Refusal> {
-        self.in_time(now)?;
+        self.check_not_expired(now)?;
         let name = person.map_or(by.as_str(), |person| person.0.as_str());
-        let note = Some(with_reason(format!("cancelled by {name}"), why));
+        let note = Some(with_reason(format!("{CANCELLED_BY}{name}"), why));
         match (self.state, &self.cancel) {
-            (RequestState::Awaiting | RequestState::Approved, _) => {
-                Ok(Request { cancel: Some(by.clone()), ..self.to(RequestState::Cancelled, note, now) })
-            }
+            (RequestState::Awaiting | RequestState::Approved, _) => Ok(Request {
+                cancel: Some(by.clone()),
+                ..self.with_state(RequestState::Cancelled, note, now)
+            }),
             (RequestState::Running | RequestState::Verifying, None) => {
                 Ok(Request { cancel: Some(by.clone()), note, updated_at: to_the_microsecond(now), ..self })
             }
-            _ => Err(self.too_late(now)),
+            _ => Err(self.too_late_refusal(now)),
         }
     }
 
-    /// Cancels a request that waits for votes, because the request `by` has made the same change.
-    pub fn supersede(self, by: RequestId, now: Timestamp) -> Result<Request, Refusal> {
-        self.in_time(now)?;
+    /// Cancels a request that waits for votes, because the request `by` has made it unnecessary.
+    /// `how` says what that request did, such as `has made the same change`.
+    pub fn supersede(self, by: RequestId, how: &str, now: Timestamp) -> Result<Request, Refusal> {
+        self.check_not_expired(now)?;
         if self.state != RequestState::Awaiting {
-            return Err(self.too_late(now));
+            return Err(self.too_late_refusal(now));
         }
-        let note = format!("no longer needed: request {} has made the same change", by.short());
-        Ok(self.to(RequestState::Cancelled, Some(note), now))
+        let note = format!("no longer needed: request {} {how}", by.short());
+        Ok(self.with_state(RequestState::Cancelled, Some(note), now))
     }
 
     /// Expires a request that has waited too long for approval or for a worker. `wait` is the
     /// reason why its run could not start, if there is one.
     pub fn expire(self, wait: Option<&Wait>, now: Timestamp) -> Result<Request, Refusal> {
-        let note = match (self.state, self.in_time(now)) {
+        let note = match (self.state, self.check_not_expired(now)) {
             (RequestState::Awaiting, Err(_)) => "nobody approved it in time".to_string(),
             (RequestState::Approved, Err(_)) => match wait.filter(|wait| wait.at.is_none_or(|end| end > now))
             {
@@ -247,17 +290,17 @@ impl Request {
             (RequestState::Awaiting | RequestState::Approved, Ok(())) => {
                 return Err(Refusal::Policy { reason: "The request has not expired yet.".into() });
             }
-            (_, Ok(())) => return Err(self.too_late(now)),
+            (_, Ok(())) => return Err(self.too_late_refusal(now)),
         };
-        Ok(self.to(RequestState::Expired, Some(note), now))
+        Ok(self.with_state(RequestState::Expired, Some(note), now))
     }
 
-    /// Delays an approved request, even if a worker has claimed it but not changed anything yet.
-    /// The time limit for finding a worker starts after the delay.
+    /// Makes an approved request wait. This also works after a worker has claimed it, until the
+    /// first change. The time limit for finding a worker starts after the wait.
     pub fn wait(self, wait: &Wait, now: Timestamp) -> Result<Request, Refusal> {
-        self.in_time(now)?;
+        self.check_not_expired(now)?;
         if !matches!(self.state, RequestState::Approved | RequestState::Running) || self.cancel.is_some() {
-            return Err(self.too_late(now));
+            return Err(self.too_late_refusal(now));
         }
         let note = self.note.clone();
         let expires_at = match (self.ask.not_before, wait.at, self.expires_at) {
@@ -267,18 +310,18 @@ impl Request {
             (None, None, Some(at)) => at,
             (None, at, _) => approval_ends(at.unwrap_or(now)),
         };
-        Ok(Request { expires_at: Some(expires_at), ..self.to(RequestState::Approved, note, now) })
+        Ok(Request { expires_at: Some(expires_at), ..self.with_state(RequestState::Approved, note, now) })
     }
 
     /// Ends the wait, so that a worker can take the request.
     pub fn resume(self, now: Timestamp) -> Result<Request, Refusal> {
-        self.in_time(now)?;
+        self.check_not_expired(now)?;
         if self.state != RequestState::Approved {
-            return Err(self.too_late(now));
+            return Err(self.too_late_refusal(now));
         }
         let (note, soon) = (self.note.clone(), approval_ends(now));
         let expires_at = self.expires_at.map_or(soon, |at| at.min(soon));
-        Ok(Request { expires_at: Some(expires_at), ..self.to(RequestState::Approved, note, now) })
+        Ok(Request { expires_at: Some(expires_at), ..self.with_state(RequestState::Approved, note, now) })
     }
 
     /// Returns the wait for the planned start, or `None` if that time has come.
@@ -295,13 +338,13 @@ impl Request {
 
     /// Marks the request as running. Refuses requests that are not approved or have expired (G2).
     pub fn start(self, now: Timestamp) -> Result<Request, Refusal> {
-        self.in_time(now)?;
+        self.check_not_expired(now)?;
         match self.state {
             RequestState::Approved => {
                 let note = self.note.clone();
-                Ok(self.to(RequestState::Running, note, now))
+                Ok(self.with_state(RequestState::Running, note, now))
             }
-            _ => Err(self.too_late(now)),
+            _ => Err(self.too_late_refusal(now)),
         }
     }
 
@@ -315,10 +358,10 @@ impl Request {
         now: Timestamp,
     ) -> Result<Request, Refusal> {
         if self.state != RequestState::Running || self.cancel.is_some() {
-            return Err(self.too_late(now));
+            return Err(self.too_late_refusal(now));
         }
         let revision = self.revision + 1;
-        Ok(Request { revision, digest, plan, decision, policy, ..self }.decided(now))
+        Ok(Request { revision, digest, plan, decision, policy, ..self }.apply_decision(now))
     }
 
     /// Starts verification after the last step.
@@ -326,9 +369,9 @@ impl Request {
         match self.state {
             RequestState::Running => {
                 let note = self.note.clone();
-                Ok(self.to(RequestState::Verifying, note, now))
+                Ok(self.with_state(RequestState::Verifying, note, now))
             }
-            _ => Err(self.too_late(now)),
+            _ => Err(self.too_late_refusal(now)),
         }
     }
 
@@ -339,7 +382,7 @@ impl Request {
                 let is_external = self.plan.steps.is_empty();
                 (
                     RequestState::Succeeded,
-                    if is_external { "it can go ahead" } else { "done and verified" }.into(),
+                    if is_external { "the external change can go ahead" } else { "done and verified" }.into(),
                 )
             }
             (RequestState::Verifying, Ended::SucceededExcept(what)) => {
@@ -357,54 +400,63 @@ impl Request {
             (RequestState::Running | RequestState::Verifying, Ended::Cancelled(note)) => {
                 (RequestState::Cancelled, note)
             }
-            _ => return Err(self.too_late(now)),
+            (RequestState::Running | RequestState::Verifying, Ended::With(failure, note)) => {
+                return Ok(Request {
+                    failure: Some(failure),
+                    ..self.with_state(failure.state(), Some(note), now)
+                });
+            }
+            _ => return Err(self.too_late_refusal(now)),
         };
-        Ok(Request { has_succeeded: state == RequestState::Succeeded, ..self.to(state, Some(note), now) })
+        Ok(Request {
+            has_succeeded: state == RequestState::Succeeded,
+            ..self.with_state(state, Some(note), now)
+        })
     }
 
     /// Applies the policy's decision on the current plan.
-    fn decided(self, now: Timestamp) -> Request {
+    fn apply_decision(self, now: Timestamp) -> Request {
         match self.decision.clone() {
-            Decision::Refuse { reason, .. } => self.to(RequestState::Refused, Some(reason), now),
+            Decision::Refuse { reason, .. } => self.with_state(RequestState::Refused, Some(reason), now),
             _ if self.ask.dry_run => {
-                self.to(RequestState::Planned, Some("a dry run: shown, not run".into()), now)
+                self.with_state(RequestState::Planned, Some("a dry run: shown, not run".into()), now)
             }
-            Decision::Allow { rule } => self.approved(format!("allowed by rule {rule}"), now),
+            Decision::Allow { rule } => self.into_approved(format!("allowed by rule {rule}"), now),
             Decision::Needs { quorum, .. } => {
-                let votes_end = later(now, quorum.within_s.into());
-                // The run must start within a time limit after its planned start. A later approval
-                // would have no effect, so voting ends by then.
+                let votes_end = add_seconds(now, quorum.within_s.into());
+                // End the voting when the planned start is too long ago. The run could not start
+                // any more, so a later approval would have no effect.
                 let expires_at = self.ask.not_before.map_or(votes_end, |at| votes_end.min(approval_ends(at)));
-                Request { expires_at: Some(expires_at), ..self.to(RequestState::Awaiting, None, now) }
+                Request { expires_at: Some(expires_at), ..self.with_state(RequestState::Awaiting, None, now) }
             }
         }
     }
 
-    fn approved(self, note: String, now: Timestamp) -> Request {
+    fn into_approved(self, note: String, now: Timestamp) -> Request {
         let expires_at = Some(self.approved_until(now));
-        Request { expires_at, ..self.to(RequestState::Approved, Some(note), now) }
+        Request { expires_at, ..self.with_state(RequestState::Approved, Some(note), now) }
     }
 
-    /// The only function that changes the state. It clears `expires_at`, so callers set a new
+    /// Sets the state; no other function may do so. Clears `expires_at`, so callers must set a new
     /// expiry afterwards.
-    fn to(self, state: RequestState, note: Option<String>, now: Timestamp) -> Request {
+    fn with_state(self, state: RequestState, note: Option<String>, now: Timestamp) -> Request {
         Request { state, note, expires_at: None, updated_at: to_the_microsecond(now), ..self }
     }
 
     /// Refuses an expired request, whatever its stored state says (G2).
-    fn in_time(&self, now: Timestamp) -> Result<(), Refusal> {
+    fn check_not_expired(&self, now: Timestamp) -> Result<(), Refusal> {
         match self.expires_at {
             Some(end) if now >= end => Err(Refusal::TooLate {
                 state: "expired".into(),
-                because: format!("it expired {}", ago(end, now)),
+                because: format!("it expired {}", format_age(end, now)),
             }),
             _ => Ok(()),
         }
     }
 
     /// Returns a refusal with the current state, who caused it and when.
-    fn too_late(&self, now: Timestamp) -> Refusal {
-        let when = ago(self.updated_at, now);
+    fn too_late_refusal(&self, now: Timestamp) -> Refusal {
+        let when = format_age(self.updated_at, now);
         let note = self.note.as_deref().unwrap_or_default();
         let because = match self.state {
             RequestState::Running | RequestState::Verifying if self.cancel.is_some() => {
@@ -436,15 +488,15 @@ pub fn to_the_microsecond(at: Timestamp) -> Timestamp {
 
 /// Returns the expiry time of an approval whose run can start at `from`.
 pub fn approval_ends(from: Timestamp) -> Timestamp {
-    later(from, APPROVAL_LASTS_S)
+    add_seconds(from, APPROVAL_LASTS_S)
 }
 
-fn later(now: Timestamp, seconds: i64) -> Timestamp {
+fn add_seconds(now: Timestamp, seconds: i64) -> Timestamp {
     to_the_microsecond(now).saturating_add(jiff::SignedDuration::from_secs(seconds)).unwrap_or(Timestamp::MAX)
 }
 
 /// Formats the time since `then`, such as `12 s ago`.
-fn ago(then: Timestamp, now: Timestamp) -> String {
+fn format_age(then: Timestamp, now: Timestamp) -> String {
     match now.duration_since(then).as_secs() {
         ..1 => "just now".into(),
         s @ 1..120 => format!("{s} s ago"),

@@ -17,11 +17,14 @@ pub struct Run {
     pub attempt: u32,
     /// The deadline of verification. It is extended while a rollout makes progress.
     pub verify_until: Option<Timestamp>,
-    /// All conditions hold. The run only checks them once more, after the next GitOps sync.
+    /// Whether the change has passed its verification. The run then only waits for the next GitOps
+    /// sync, and verifies once more.
     #[serde(default)]
     pub verified: bool,
     /// Why the runner started to undo the changes.
     pub undo_because: Option<String>,
+    /// The kind of that reason. `None` also if an earlier version of Petrel started the undo.
+    pub undo_cause: Option<UndoCause>,
     /// The last line of progress, such as `4 of 6 pods ready`. Cards compute the percentage from
     /// it.
     pub progress: Option<String>,
@@ -43,6 +46,26 @@ impl Run {
     }
 }
 
+/// Why a run undoes its changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UndoCause {
+    VerificationFailed,
+    /// A temporary change has reached its end.
+    TimeIsOver,
+    Cancelled,
+    /// Any other cause, such as a failed step, or a cause that only a newer version knows.
+    #[serde(other)]
+    Other,
+}
+
+names!(UndoCause {
+    VerificationFailed = "verification_failed",
+    TimeIsOver = "time_is_over",
+    Cancelled = "cancelled",
+    Other = "other",
+});
+
 /// A message that a run posts in a chat room. The crate `bot` draws it as a card.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -54,8 +77,8 @@ pub struct RunMessage {
 /// Why an approved request does not start yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wait {
-    /// Completes the sentence `Waiting until ...`. Example: `the freeze "weekend" ends, Mon
-    /// 2026-11-23 08:00 Europe/Berlin`.
+    /// What the run waits for, as the end of the sentence `Waiting until ...`. Example:
+    /// `the freeze "weekend" ends, Mon 2026-11-23 08:00 Europe/Berlin`.
     pub until: String,
     /// When the wait ends, if that is known.
     pub at: Option<Timestamp>,

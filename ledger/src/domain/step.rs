@@ -27,13 +27,13 @@ pub enum Step {
     },
     /// Deletes an object, but only if it has this uid.
     Delete {
-        /// The reference must have a `uid`.
+        /// The object to delete. The reference must have a `uid`.
         object: ObjectRef,
-        /// `None` uses the object's own grace period.
+        /// The grace period in seconds. `None` uses the object's own grace period.
         grace_period_seconds: Option<u32>,
     },
-    /// Runs a command in a container. Afterwards, nothing shows whether the command ran. After a
-    /// crash or a lost answer, the runner therefore runs it again, so it must be safe to repeat.
+    /// Runs a command in a container. The command must be safe to repeat: after a crash or a lost
+    /// answer, the runner cannot tell whether it ran, and runs it again.
     Exec {
         /// The pod. The reference must have a `uid`.
         object: ObjectRef,
@@ -55,8 +55,8 @@ pub enum Step {
     Wait { conditions: Vec<Condition>, within_s: u32 },
     /// Evicts all pods of these nodes, as fast as disruption budgets allow.
     Drain { nodes: Vec<ObjectRef>, within_s: u32 },
-    /// After this step, the runner deletes pods that block the rollout of this StatefulSet or
-    /// DaemonSet, also during undo. The controller creates them again from the new template.
+    /// From this step on, the runner deletes pods that block the rollout of this StatefulSet or
+    /// DaemonSet, even during undo. The controller recreates them from the current template.
     Unblock { object: ObjectRef },
     /// Asks people to approve the rest of the plan.
     Approve {
@@ -66,7 +66,8 @@ pub enum Step {
         show: Value,
         within_s: u32,
     },
-    /// After this marker, the runner does not undo earlier steps. `Plan::undo` contains it too.
+    /// A point of no return: once the run has passed it, earlier steps are not undone. `Plan::undo`
+    /// contains the same marker.
     NoUndo,
     /// After this step, the runner also executes `steps` if the run ends early.
     OnStop {
@@ -101,7 +102,7 @@ pub enum Step {
         method: String,
         /// The service and the path, such as `elasticsearch/_cluster/settings`.
         address: Formula,
-        /// `null` sends no body.
+        /// The body of the HTTP request. `null` sends no body.
         body: Value,
         /// The name under which later steps can read the answer.
         answer: Option<String>,
@@ -123,8 +124,8 @@ pub enum Step {
         /// The objects that the step may delete.
         #[serde(default)]
         deletes: Vec<ObjectRef>,
-        /// The number and the digest of each revision before the step. The runner refuses a
-        /// revision that somebody has changed since.
+        /// The number and the digest of each revision of the Helm release before this step. The
+        /// runner refuses a revision that somebody has changed since.
         #[serde(default)]
         history: Vec<(u32, String)>,
     },
@@ -163,8 +164,8 @@ impl Step {
         std::iter::once(self).chain(inner)
     }
 
-    /// Returns the objects that the step changes. Objects that are only known during the run are
-    /// missing.
+    /// Returns the objects that the step changes. Omits objects that are only determined during the
+    /// run.
     pub fn changes(&self) -> Vec<&ObjectRef> {
         match self {
             Step::Helm { objects, .. } => objects.iter().collect(),

@@ -24,7 +24,8 @@ names!(Phase { Act = "act", Verify = "verify", Undo = "undo", Stop = "stop", Don
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StepState {
-    /// Stored before Petrel tries the change, so that nothing is lost in a crash.
+    /// Petrel is about to try the change. This state is stored first, so that a crash cannot hide
+    /// the attempt.
     Intended,
     /// Petrel has read the change back from the cluster.
     Done,
@@ -46,7 +47,7 @@ names!(StepState {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StepRecord {
-    /// One of `Act`, `Undo` and `Stop`.
+    /// The phase of the step: `Act`, `Undo` or `Stop`.
     pub phase: Phase,
     /// The index of the step, as in [`crate::Plan::step`].
     pub index: u32,

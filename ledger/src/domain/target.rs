@@ -8,7 +8,7 @@ use std::fmt;
 pub struct Target {
     /// The cluster's name in Petrel's configuration.
     pub cluster: String,
-    /// `None` for cluster-scoped kinds.
+    /// The namespace, or `None` for cluster-scoped kinds.
     pub namespace: Option<String>,
     pub kind: String,
     pub name: String,

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
     Approve,
-    /// One denial ends the request.
+    /// A denial. A single denial ends the request.
     Deny,
 }
 

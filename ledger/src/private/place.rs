@@ -68,11 +68,13 @@ pub(super) fn nobody() -> SystemUser {
     SystemUser { uid: ids.next().unwrap_or(65534), gid: ids.next().unwrap_or(65534) }
 }
 
-/// Returns a directory that the server's user can access. If a parent of `dir` is not accessible,
-/// such as /root, uses a directory in /var/lib/petrel. `dir/database` then links to it.
+/// Returns a directory that the server's user can access, normally `dir`. If `dir` is below a
+/// private directory such as /root, returns a directory in /var/lib/petrel and links `dir/database`
+/// to it.
 pub(super) fn within_reach(dir: &Path) -> Result<PathBuf, PrivateError> {
     let mode = |path: &Path| fs::metadata(path).map(|meta| meta.mode()).map_err(file("read", path));
-    // Subdirectories with private files have stricter permissions.
+    // Let all users enter the directory. Private files are safe, because their subdirectories have
+    // stricter permissions.
     fs::set_permissions(dir, Permissions::from_mode((mode(dir)? & 0o777) | 0o011))
         .map_err(file("open", dir))?;
     for folder in dir.ancestors() {

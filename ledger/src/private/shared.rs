@@ -13,13 +13,13 @@ use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection};
 use std::io;
 use std::path::PathBuf;
 
-/// Options that make the tests' server fast. It may lose data if the machine crashes. Autovacuum
-/// would change the [`FINGERPRINT`] of databases, so that tests could not reuse them.
+/// Options that make the tests' server fast. The server may lose data if the machine crashes.
+/// Autovacuum is off, because it would change a database's [`FINGERPRINT`] and prevent its reuse.
 const FAST: &str = "-c fsync=off -c synchronous_commit=off -c full_page_writes=off -c autovacuum=off \
                     -c wal_level=minimal -c max_wal_senders=0 -c shared_preload_libraries=plpgsql";
 
-/// Returns a hash that changes with the schema, the permissions and the statistics of a database,
-/// and when a table becomes large. `xmin` changes with every update of a row.
+/// Hashes the schema, the permissions and the statistics of a database, and which tables are large.
+/// Changed catalogue rows are detected by their `xmin`.
 const FINGERPRINT: &str = "select sum(hashtext(part))::text from (
     select xmin::text || reltuples || (relkind = 'r' and pg_relation_size(oid) > 200000) as part
         from pg_class where relnamespace = 'public'::regnamespace and relname !~ '^_sqlx'
@@ -30,8 +30,8 @@ const FINGERPRINT: &str = "select sum(hashtext(part))::text from (
     union all select xmin::text from pg_namespace
     union all select xmin::text from _sqlx_migrations) parts";
 
-/// Deletes all rows and restarts all sequences. The role `replica` switches all triggers off,
-/// except those of the audit log.
+/// Deletes all rows and restarts all sequences. `session_replication_role` switches triggers off,
+/// but those of the audit log must be disabled separately.
 const EMPTY: &str = "set session_replication_role = replica;
     alter table entry disable trigger entry_append_only;
     alter table seal disable trigger seal_append_only;
@@ -61,8 +61,8 @@ pub fn test_keys() -> Keys {
 /// The key file that all tests use.
 pub const TEST_KEY: &str = "7e577e577e577e577e577e577e577e577e577e577e577e577e577e577e577e57";
 
-/// Returns the tables that contain this text, also as hexadecimal bytes. Tests use this to search
-/// for secrets. `url` must be the owner's.
+/// Returns the tables that contain this text, in plain or hexadecimal form. Tests use this to
+/// search for secrets. `url` must connect as the database's owner.
 pub async fn tables_with(url: &str, text: &str) -> Vec<String> {
     let mut owner = PgConnection::connect(url).await.expect("connect as the owner");
     let query =
@@ -120,8 +120,8 @@ impl PrivatePostgres {
         Ok((self.url_of(&name, SERVING), self.url_of(&name, OWNER)))
     }
 
-    /// Renames and empties the database of a process that has ended. Returns false if there is
-    /// none. Drops the databases whose fingerprint has changed.
+    /// Reuses the database of a test process that has ended: renames and empties it. Returns false
+    /// if there is none. Drops databases whose fingerprint shows that a test has altered them.
     async fn reuse(
         &self,
         admin: &mut PgConnection,

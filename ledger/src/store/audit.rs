@@ -28,7 +28,7 @@ pub struct Entry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sealed {
     pub seq: i64,
-    /// `None` if the entry is missing in the database.
+    /// The time of the entry, or `None` if the entry is missing in the database.
     pub at: Option<Timestamp>,
     pub kind: String,
     /// The complete entry as JSON, with its hash.
@@ -74,7 +74,7 @@ impl Ledger {
         body: &Value,
         now: Timestamp,
     ) -> Result<i64> {
-        // One statement, without locks that could delay other writers.
+        // Write the entry with one statement, and take no locks that could delay other writers.
         let query = sqlx::query_scalar!(
             "/* entry.record */ insert into entry (at, kind, actor, request, body) values ($1, $2, $3, $4, $5::text::json) returning id",
             utc(now),
@@ -117,7 +117,8 @@ impl Ledger {
             query.push(" and id < ").push_bind(before);
         }
         query.push(" order by id desc limit ").push(filter.limit);
-        // Ids increase within a seal, so skip all seals whose last id is below the id of the entry.
+        // Find the seal of each entry. Ids increase within a seal, so skip all seals whose last id
+        // is below the id of the entry.
         query.push(
             ") e left join lateral (
                  select first_seq + array_position(entry_id, e.id) - 1 seq from seal
@@ -198,7 +199,8 @@ impl Ledger {
 /// JSON becomes a JSON string, so that it cannot stop the export.
 fn exported(body: String) -> String {
     match serde_json::from_str::<Value>(&body) {
-        // In valid JSON, line breaks appear only between tokens.
+        // Line breaks can be replaced safely, because in valid JSON they appear only between
+        // tokens.
         Ok(_) => body.replace(['\n', '\r'], " "),
         Err(_) => json!(body).to_string(),
     }

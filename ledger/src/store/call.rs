@@ -29,8 +29,8 @@ impl Ledger {
         Ok(rows.into_iter().map(|row| due(row.incident, row.page, row.sent, row.due_at)).collect())
     }
 
-    /// Stores when the incident is due again. With `None`, it is never due again. Does nothing if
-    /// the incident has changed in the meantime.
+    /// Sets when to check the incident again; `None` means never. Does nothing if the incident has
+    /// changed in the meantime.
     pub async fn looked(&self, due: &DueCall, again: Option<Timestamp>) -> Result<()> {
         let (incident, seen) = (due.incident.0, due.due_at);
         let query = match again {

@@ -2,7 +2,7 @@
 
 use super::signed::SignedApproval;
 use crate::store::time::utc;
-use crate::{Keys, Request, RequestId, Result, RunId, Target, Wait, sql};
+use crate::{Keys, Request, RequestId, Result, RunFailure, RunId, Target, Wait, sql};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use sqlx::PgConnection;
@@ -32,18 +32,19 @@ pub(super) async fn record(
 /// Stores the new state of a locked request.
 pub(super) async fn write_state(tx: &mut PgConnection, request: &Request) -> Result<()> {
     let query = sqlx::query!(
-        "update request set state = $2, note = $3, expires_at = $4, updated_at = $5 where id = $1",
+        "update request set state = $2, note = $3, expires_at = $4, updated_at = $5, failure = $6 where id = $1",
         request.id.0,
         request.state.as_str(),
         request.note,
         request.expires_at.map(utc),
-        utc(request.updated_at)
+        utc(request.updated_at),
+        request.failure.map(RunFailure::as_str)
     );
     query.execute(tx).await.map(drop).map_err(sql("write a request"))
 }
 
-/// Queues the run of an approved request. If it has to wait, or has a planned start, no worker can
-/// claim it yet. Does nothing if the request is not approved.
+/// Queues the run of a request, if the request is approved. Workers cannot claim the run before its
+/// wait is over or its planned start has come.
 pub(super) async fn queue_run(
     tx: &mut PgConnection,
     keys: &Keys,
@@ -74,8 +75,8 @@ pub(super) async fn queue_run(
     query.execute(tx).await.map(drop).map_err(sql("queue a run"))
 }
 
-/// Returns the key that a run locks, usually its target. A drill blocks only other drills, because
-/// a normal run must be able to repair the target.
+/// Returns the key that a run locks, usually its target. Drills use a separate key, so that a
+/// normal run can repair the target during a drill.
 fn locked_target(request: &Request) -> String {
     let target = request.plan.target.key();
     match request.ask.action.as_str() {
@@ -117,7 +118,7 @@ pub(super) async fn end_forged(
     because: &str,
     now: Timestamp,
 ) -> Result<()> {
-    let wrong = sql("end a forged request");
+    let db_error = sql("end a forged request");
     let query = sqlx::query!(
         "/* request.set_aside */ update request set note = $2, expires_at = null, updated_at = $3, state = case
              when state in ('awaiting', 'approved') then 'expired'
@@ -128,14 +129,14 @@ pub(super) async fn end_forged(
         because,
         utc(now)
     );
-    let ended = query.execute(&mut *tx).await.map_err(wrong)?;
+    let ended = query.execute(&mut *tx).await.map_err(db_error)?;
     let query = sqlx::query!(
         "update run set phase = 'done', worker = null, lease_until = null, ended_at = $2
          where request = $1 and ended_at is null",
         id.0,
         utc(now)
     );
-    query.execute(&mut *tx).await.map_err(wrong)?;
+    query.execute(&mut *tx).await.map_err(db_error)?;
     if ended.rows_affected() > 0 {
         record(tx, id, "request.forged", "petrel", json!({"because": because}), now).await?;
     }

@@ -11,8 +11,8 @@ use uuid::Uuid;
 
 /// Events older than this are not stored, because there may be no partition for them.
 const MAX_EVENT_AGE: SignedDuration = SignedDuration::from_hours(24);
-/// A search first reads only the most recent events, as far back as this period. Most searches find
-/// enough there, and planning a query for all partitions takes longer than running it.
+/// A search first reads only the events of this most recent period. Most searches find enough
+/// there, and planning a query for all partitions takes longer than running it.
 const FIRST_SEARCH_PERIOD: SignedDuration = SignedDuration::from_hours(12);
 
 impl Ledger {
@@ -48,7 +48,8 @@ impl Ledger {
         let now = Timestamp::now();
         let middle = search.since.max(now - FIRST_SEARCH_PERIOD);
         let mut events = Vec::new();
-        // Events can have times in the future, because the clocks of replicas differ.
+        // Search beyond `now` too. Events can have times in the future, because the clocks of
+        // replicas differ.
         for [since, until] in [[middle, now + FIRST_SEARCH_PERIOD], [search.since, middle]] {
             let missing = search.limit as usize - events.len();
             if missing > 0 && since < until {
@@ -117,8 +118,8 @@ fn series(event: &ClusterEvent) -> Uuid {
     Uuid::from_slice(&hash[..16]).unwrap_or_default()
 }
 
-/// Returns a full-text query for words that begin like these, such as `exit:* & co:*` for `exit
-/// co`. Also returns a pattern that checks their order.
+/// Converts search words to a full-text query for their prefixes: `exit co` becomes
+/// `exit:* & co:*`. Also returns a pattern that checks the order of the words.
 fn words(text: &str) -> (String, String) {
     let words = text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
     let words: Vec<String> = words.map(str::to_lowercase).collect();

@@ -18,8 +18,8 @@ impl Ledger {
         self.note_delivered(delivery, message, None).await
     }
 
-    /// Like [`Ledger::delivered`], for a card with content that must not stay in the database.
-    /// `instead` replaces the content.
+    /// Records a delivery like [`Ledger::delivered`], and replaces the card's stored content by
+    /// `instead`. Use this for content that must not stay in the database.
     pub async fn delivered_once(&self, delivery: &Delivery, message: &str, instead: &Value) -> Result<bool> {
         self.note_delivered(delivery, message, Some(instead)).await
     }
@@ -55,8 +55,8 @@ impl Ledger {
         Ok(card.is_some())
     }
 
-    /// Records that this claim has ended without posting a message. Does nothing if the claim was
-    /// lost, or if an earlier claim may have posted one. See [`Delivery::may_be_posted`].
+    /// Records that this delivery attempt certainly posted no message. Does nothing if the claim
+    /// was lost, or if an earlier attempt may have posted one ([`Delivery::may_be_posted`]).
     pub async fn posted_nothing(&self, delivery: &Delivery) -> Result<()> {
         let query = sqlx::query!(
             "/* outbox.posted_nothing */ update delivery set unposted_token = token
@@ -83,11 +83,11 @@ impl Ledger {
         query.execute(&self.pool).await.map(drop).map_err(sql("postpone a delivery"))
     }
 
-    /// Stores a failed attempt. Retries after `wait`, or gives up if all attempts within `patience`
-    /// failed. Returns whether it gave up. Does nothing if the claim was lost.
+    /// Records a failed delivery, and retries after `wait`. Gives up and returns `true` once
+    /// attempts have failed for the time `patience`. Does nothing if the claim was lost.
     ///
-    /// If `patience` is zero, the first failure ends the delivery, and operators are not told. This
-    /// is for direct messages, which people can block.
+    /// With zero `patience`, gives up at once and does not tell operators. Use this for direct
+    /// messages, which people can block.
     pub async fn undelivered(
         &self,
         delivery: &Delivery,

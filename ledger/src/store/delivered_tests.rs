@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::testing::{self, NOW};
-use crate::{Ask, Fence, Related, Request, Take, Wake};
+use crate::{Ask, Fence, Request, RequestOrigin, Take, Wake};
 
 const LONG: Duration = Duration::from_secs(600);
 
@@ -16,7 +16,7 @@ impl Shown {
     async fn new() -> Shown {
         let (ledger, _) = testing::fresh("bump").await;
         let request = testing::request("checkout", testing::allow());
-        ledger.submit(&request, &testing::plan("checkout"), &[], &Related::Nothing).await.unwrap();
+        ledger.submit(&request, &testing::plan("checkout"), &[], &RequestOrigin::Other).await.unwrap();
         let claim = ledger.claim_runs("w", LONG, 1, NOW).await.unwrap().pop().unwrap();
         Shown { ledger, fence: claim.fence }
     }
@@ -72,7 +72,7 @@ async fn a_new_request_without_a_card_wakes_workers() {
     let plan = testing::plan("cart");
     let request =
         Request::new(RequestId::new(), ask, testing::shown(&plan), testing::allow(), "p".into(), NOW);
-    shown.ledger.submit(&request, &plan, &[], &Related::Nothing).await.unwrap();
+    shown.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
     let mut heard = Vec::new();
     while !(heard.contains(&Wake::Asked(request.id)) && heard.contains(&Wake::Run)) {
         heard.push(wakes.recv().await.unwrap());

@@ -26,7 +26,7 @@ pub enum CardSubject {
     /// An incident with its last request. The card is drawn at the time of delivery.
     Incident(IncidentId),
     /// A card that never changes, such as an answer or a notice, as platform-neutral JSON.
-    Said(Value),
+    Fixed(Value),
 }
 
 /// The platform's address for a quick answer to an event. Each interface knows when it expires.
@@ -56,8 +56,9 @@ pub struct Delivery {
     pub message: Option<String>,
     /// Whether Petrel posted the card again because somebody deleted its message.
     pub reposted: bool,
-    /// Whether an earlier claim may have posted the card. The platform must then search for that
-    /// message before it posts. False only if each earlier claim called [`Ledger::posted_nothing`].
+    /// Whether an earlier attempt may have posted the card. If so, the platform must search for
+    /// that message before it posts. False if every earlier attempt called
+    /// [`Ledger::posted_nothing`].
     pub may_be_posted: bool,
     /// Number of failed attempts to deliver this version.
     pub attempts: u32,
@@ -85,7 +86,7 @@ pub struct Take {
 }
 
 impl Take {
-    /// No limit per room.
+    /// Takes at most `limit` deliveries, without a limit per room.
     pub fn of(limit: u32) -> Take {
         Take { limit, per_room: u32::MAX, except: Vec::new() }
     }
@@ -130,7 +131,7 @@ impl DeliveryRow {
         let subject = match (self.incident, self.request) {
             (Some(incident), _) => CardSubject::Incident(IncidentId(incident)),
             (None, Some(request)) => CardSubject::Request(RequestId(request)),
-            (None, None) => CardSubject::Said(self.said(keys)?),
+            (None, None) => CardSubject::Fixed(self.said(keys)?),
         };
         let reply = self.event.zip(self.replied_at).and_then(|(event, at)| {
             let to = reply_address(keys, event, &self.place, self.reply_to.as_deref())?;

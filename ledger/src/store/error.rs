@@ -1,7 +1,8 @@
 pub type Result<T, E = LedgerError> = std::result::Result<T, E>;
 
-/// Log filter directives that turn off the warnings of the connection pool. In an outage it warns
-/// about each broken connection and each slow wait. Callers log the failures with more context.
+/// Log filter directives that turn off the warnings of the connection pool. In an outage, the pool
+/// warns about each broken connection and each slow wait. Callers already log these failures with
+/// more context.
 pub const QUIET_POOL: [&str; 2] = ["sqlx_core::pool=error", "sqlx::pool=error"];
 
 /// Returns a function for `map_err` that converts driver errors. `what` names the operation.
@@ -65,8 +66,8 @@ impl LedgerError {
     }
 }
 
-/// Returns the driver's message. Replaces "pool timed out", because it does not say that the
-/// database may be down.
+/// Returns the driver's error message. Rewords "pool timed out", which does not tell the reader
+/// that the database may be down.
 fn cause(error: &sqlx::Error) -> String {
     match error {
         sqlx::Error::PoolTimedOut => {

@@ -25,7 +25,7 @@ pub struct WaitingEvent {
     pub id: i64,
     /// The name of the intake that received the event.
     pub source: String,
-    /// `None` if this version of Petrel cannot read the event.
+    /// The event, or `None` if this version of Petrel cannot read it.
     pub event: Option<Event>,
 }
 
@@ -110,8 +110,8 @@ impl Ledger {
         Ok(rows.into_iter().map(waiting).collect())
     }
 
-    /// Lists clusters with active alerts, except those in `except`. Considers only alerts whose
-    /// source is `prefix` followed by the cluster's name.
+    /// Lists clusters that have active alerts from the source `<prefix><cluster>`. Omits the
+    /// clusters in `except`.
     pub async fn reported_clusters(&self, prefix: &str, except: &[&str]) -> Result<Vec<String>> {
         let query = sqlx::query_scalar!(
             r#"select distinct cluster as "cluster!" from trouble
@@ -123,27 +123,28 @@ impl Ledger {
         query.fetch_all(&self.pool).await.map_err(sql("find clusters that are not watched any more"))
     }
 
-    /// For each active alert of a cluster, returns the last event from this source. Events that
-    /// have not been applied to incidents yet count too: they can begin and end alerts.
+    /// Returns the last event of each active alert from this cluster and source. Also considers
+    /// stored events that are not yet applied to incidents.
     pub async fn active_reports(&self, cluster: &str, source: &str) -> Result<Vec<Event>> {
-        let wrong = sql("read the active alerts of a cluster");
-        // Read the waiting events first. Otherwise both queries could miss an event that is applied
-        // between them.
+        let db_error = sql("read the active alerts of a cluster");
+        // Read the unapplied events before the alerts. In the other order, an event that is applied
+        // between the two queries would be missed.
         let query = sqlx::query_as!(
             EventRow,
             r#"select id, key, source, body::text as "body!", at, signature from event_waiting where source = $1"#,
             source
         );
-        let mut waiting = query.fetch_all(&self.pool).await.map_err(wrong)?;
+        let mut waiting = query.fetch_all(&self.pool).await.map_err(db_error)?;
         waiting.sort_by_key(|row| row.id);
-        // Compare as text, because JSON functions of PostgreSQL fail if a text contains `\u0000`.
+        // Search the JSON as text, because JSON functions of PostgreSQL fail if a text contains
+        // `\u0000`.
         let query = sqlx::query_scalar!(
             r#"select row_to_json(t)::text as "alert!" from trouble t
                where going_on and cluster = $1 and position(format('"source":%s', to_json($2::text)) in event::text) > 0"#,
             cluster,
             source
         );
-        let alerts = query.fetch_all(&self.pool).await.map_err(wrong)?;
+        let alerts = query.fetch_all(&self.pool).await.map_err(db_error)?;
         let waiting = waiting.iter().filter(|row| row.is_signed(self));
         let waiting = waiting.filter_map(|row| self.readable("event", &row.body));
         let alerts = alerts.iter().filter_map(|alert| self.last_event(alert));

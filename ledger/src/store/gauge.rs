@@ -15,8 +15,8 @@ pub struct Gauges {
     pub overdue_undos: u64,
     /// Number of cards that wait for delivery.
     pub undelivered_cards: u64,
-    /// Number of cards that Petrel gave up delivering within the last day because a room kept
-    /// refusing them, as in [`Ledger::rooms_given_up`].
+    /// Number of cards that Petrel stopped trying to deliver within the last day, because a room
+    /// kept refusing them. See [`Ledger::rooms_given_up`].
     pub given_up_cards: u64,
     /// Number of commands and clicks that nobody has handled yet.
     pub unhandled_events: u64,
@@ -29,7 +29,8 @@ pub struct Gauges {
     pub storms: u64,
     /// Age of the oldest audit log entry that is not sealed, in seconds. 0 if all are sealed.
     pub unsealed_age_s: f64,
-    /// Number of ignored rows, as in [`Ledger::forged_rows`].
+    /// Number of rows that this process ignores as forged or unreadable. See
+    /// [`Ledger::forged_rows`].
     pub forged_rows: u64,
 }
 

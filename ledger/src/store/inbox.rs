@@ -12,8 +12,8 @@ use sqlx::PgConnection;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Maximum age of a message. Without this limit, an attacker could insert a signed message again
-/// after Petrel has deleted the original (`migrations/0026_signed.sql`).
+/// Older inbox messages are rejected. Otherwise an attacker could replay a signed message after
+/// Petrel has deleted the original (`migrations/0026_signed.sql`).
 const OLDEST: SignedDuration = SignedDuration::from_hours(5 * 24);
 
 /// A command or a click of a person.
@@ -35,7 +35,7 @@ pub enum ChatEvent {
         request: RequestId,
         /// The digest of the plan on the clicked card, in hex.
         digest: String,
-        /// The text that the person typed: a reason, or the name of the cluster.
+        /// The reason that the person typed.
         reason: Option<String>,
         /// The name of the cluster, if the person has to type it.
         typed: Option<String>,
@@ -79,7 +79,8 @@ struct InboxRow {
     place: String,
     /// The event, encrypted because a typed command can contain a link code.
     event: String,
-    /// Encrypted, because this address is enough to read private answers and to post as Petrel.
+    /// The reply address. It is encrypted, because anybody who knows it can read private answers
+    /// and post as Petrel.
     reply_to: Option<String>,
     at: DateTime<Utc>,
     token: i64,
@@ -109,7 +110,7 @@ fn reply_of(event: Uuid, place: &str) -> impl Serialize {
 /// example in a Slack channel that its app has not joined.
 pub(super) fn reply_address(keys: &Keys, event: Uuid, place: &str, column: Option<&str>) -> Option<String> {
     decrypt::<String>(keys, &reply_of(event, place), column?)
-        .inspect_err(|_| tracing::warn!(%event, "cannot decrypt a reply address; answering without it"))
+        .inspect_err(|_| tracing::warn!(%event, "cannot decrypt the reply address of a chat event; the reply may not arrive"))
         .ok()
 }
 
@@ -142,9 +143,9 @@ impl InboxRow {
 }
 
 impl Ledger {
-    /// Stores an event, already claimed by `worker` for `lease`. If the worker dies, another one
-    /// takes over after that time. Returns `None` if the event must only be acknowledged: its key
-    /// is known, or an unknown identity has sent too many events.
+    /// Stores an event and claims it for `worker`. Another worker can take over after `lease`.
+    /// Returns `None` for a duplicate, or if an unknown identity has sent too many events. The
+    /// caller then only acknowledges the event.
     pub async fn receive(
         &self,
         arrival: &Arrival,
@@ -192,8 +193,8 @@ impl Ledger {
     }
 
     /// Claims unhandled events, oldest first (`SKIP LOCKED`). An event can be claimed again if its
-    /// claim has expired, or if its worker has lost the connection to the database. That worker may
-    /// still be running, so handling an event must be idempotent.
+    /// claim has expired, or if its worker has lost the connection to the database. The first
+    /// worker may still be running, so handling an event must be idempotent.
     ///
     /// Rejects events that are too old or have no valid signature. Skips events that only a newer
     /// version can read. Stops trying after a hundred claims.
@@ -228,7 +229,7 @@ impl Ledger {
             let id = row.id;
             row.inbound(&self.keys)
                 .inspect_err(
-                    |why| tracing::error!(%id, why, "cannot read an event; leaving it for a newer replica"),
+                    |why| tracing::error!(%id, why, "cannot read a chat event; leaving it for a replica with a newer version of Petrel"),
                 )
                 .ok()
         };

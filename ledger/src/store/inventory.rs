@@ -32,8 +32,8 @@ pub struct InventoryFilter {
     pub owner: Option<String>,
     /// Also selects objects that were deleted after this time.
     pub gone_since: Option<Timestamp>,
-    /// Maximum number of objects. With `text`, the most similar names come first, and pods last.
-    /// Of objects with equally long names, workloads come first.
+    /// Maximum number of objects to return. A search by `text` returns the most similar names
+    /// first, prefers workloads, and puts pods last.
     pub limit: u32,
 }
 
@@ -149,8 +149,8 @@ impl Ledger {
 
     /// Returns kind, uid and digest of each existing object, as the last watcher stored them.
     pub async fn known_digests(&self, cluster: &str, now: Timestamp) -> Result<Vec<(String, Uuid, i64)>> {
-        // `prune` may have deleted objects that nobody has watched for a long time. Leave them out,
-        // so that the watcher stores them again.
+        // If nobody has watched the cluster for a long time, `prune` may have deleted some of its
+        // objects. Return no objects then, so that the watcher stores all of them again.
         let query = sqlx::query!(
             "select kind, uid, digest from known_object join watched_cluster w using (cluster)
              where cluster = $1 and w.at > $2 and gone_at is null",
@@ -329,9 +329,9 @@ impl Ledger {
         Ok(self.readable("version", &row.config))
     }
 
-    /// Whether Petrel signed this version. A missing signature or an unknown key is not reported as
-    /// forgery, because the version can be older than migration 0169 or than all keys in the key
-    /// file.
+    /// Whether Petrel signed this version of an object. A missing signature or an unknown key
+    /// raises no forgery alarm, because the version may predate signatures (migration 0169) or the
+    /// keys.
     pub(super) fn is_signed_version(&self, version: &SignedVersion<'_>, signature: Option<&str>) -> bool {
         let Some(signature) = signature.filter(|signature| self.keys.has_key_of(signature)) else {
             return false;
@@ -340,6 +340,52 @@ impl Ledger {
         let what = format!("{number} of {cluster}/{namespace}/{kind}/{name}");
         self.is_signed("version", what, version, signature)
     }
+}
+
+/// The newest stored version of an object. `number` is 0 if the object has none.
+#[derive(Clone, Default)]
+struct NewestVersion {
+    number: i32,
+    at: Timestamp,
+    doc: Value,
+    is_signed: bool,
+}
+
+/// Returns the newest version for each key, in the same order. A key is kind, namespace and name.
+async fn newest_versions(
+    ledger: &Ledger,
+    tx: &mut PgConnection,
+    cluster: &str,
+    keys: &[(&str, &str, &str)],
+) -> Result<Vec<NewestVersion>, sqlx::Error> {
+    let kinds: Vec<&str> = keys.iter().map(|(kind, ..)| *kind).collect();
+    let namespaces: Vec<&str> = keys.iter().map(|(_, namespace, _)| *namespace).collect();
+    let names: Vec<&str> = keys.iter().map(|(.., name)| *name).collect();
+    let query = sqlx::query!(
+        r#"/* inventory.newest */ select nth as "nth!", number, at, request, config::text as "config!", signature
+           from unnest($2::text[], $3::text[], $4::text[]) with ordinality as k (kind, namespace, name, nth)
+           cross join lateral (
+               select number, at, request, config, signature from object_version v
+               where cluster = $1 and v.kind = k.kind and v.namespace = k.namespace and v.name = k.name
+               order by number desc limit 1) v"#,
+        cluster,
+        &kinds as _,
+        &namespaces as _,
+        &names as _
+    );
+    let newest = query.fetch_all(&mut *tx).await?;
+    let mut versions = vec![NewestVersion::default(); keys.len()];
+    for row in newest {
+        let nth = row.nth as usize - 1;
+        let (kind, namespace, name) = keys[nth];
+        let (number, request, config) = (row.number, row.request, config_hash(&row.config));
+        let version = SignedVersion { cluster, kind, namespace, name, number, request, config };
+        let is_signed = ledger.is_signed_version(&version, row.signature.as_deref());
+        // If the previous version cannot be read, the new version replaces it.
+        let doc = serde_json::from_str(&row.config).unwrap_or_default();
+        versions[nth] = NewestVersion { number, at: timestamp(row.at), doc, is_signed };
+    }
+    Ok(versions)
 }
 
 /// Stores a new version of each object whose configuration has changed. Keeps the newest 100
@@ -355,39 +401,18 @@ async fn store_versions(
         .filter(|one| !one.configurations.is_empty())
         .filter_map(|one| Some((&one.object, one.object.namespace.as_deref()?, &mut one.configurations)))
         .collect();
-    let kinds: Vec<&str> = seen.iter().map(|(object, ..)| object.kind.as_str()).collect();
-    let namespaces: Vec<&str> = seen.iter().map(|(_, namespace, _)| *namespace).collect();
-    let names: Vec<&str> = seen.iter().map(|(object, ..)| object.name.as_str()).collect();
-    let query = sqlx::query!(
-        r#"/* inventory.newest */ select nth as "nth!", number, at, request, config::text as "config!", signature
-           from unnest($2::text[], $3::text[], $4::text[]) with ordinality as k (kind, namespace, name, nth)
-           cross join lateral (
-               select number, at, request, config, signature from object_version v
-               where cluster = $1 and v.kind = k.kind and v.namespace = k.namespace and v.name = k.name
-               order by number desc limit 1) v"#,
-        cluster,
-        &kinds as _,
-        &namespaces as _,
-        &names as _
-    );
-    let newest = query.fetch_all(&mut *tx).await?;
-    let mut before: Vec<Option<(i32, Timestamp, Value, bool)>> = vec![None; seen.len()];
-    for row in newest {
-        let nth = row.nth as usize - 1;
-        let (kind, namespace, name) = (kinds[nth], namespaces[nth], names[nth]);
-        let (number, request, config) = (row.number, row.request, config_hash(&row.config));
-        let version = SignedVersion { cluster, kind, namespace, name, number, request, config };
-        let is_signed = ledger.is_signed_version(&version, row.signature.as_deref());
-        // If the previous version cannot be read, the new version replaces it.
-        let doc = serde_json::from_str(&row.config).unwrap_or_default();
-        before[nth] = Some((number, timestamp(row.at), doc, is_signed));
-    }
+    let keys: Vec<(&str, &str, &str)> = seen
+        .iter()
+        .map(|(object, namespace, _)| (object.kind.as_str(), *namespace, object.name.as_str()))
+        .collect();
+    let before = newest_versions(ledger, tx, cluster, &keys).await?;
     let mut new = Vec::new();
-    for ((object, namespace, configurations), before) in seen.iter_mut().zip(before) {
-        let (mut number, stored_at, mut before, mut is_signed) = before.unwrap_or_default();
+    for ((object, _, configurations), before) in seen.iter_mut().zip(before) {
+        let NewestVersion { mut number, at: stored_at, doc: mut before, mut is_signed } = before;
         for configuration in configurations.iter_mut() {
-            // `changes` can copy the number of replicas from the previous version. If that version
-            // is unsigned, use a clone, so that Petrel never signs a forged number.
+            // `changes` can copy the number of replicas from the previous version into the new one.
+            // If the previous version is unsigned, that number may be forged, so compare a clone
+            // instead.
             let changes = match (number, is_signed) {
                 (0, _) => Vec::new(),
                 (_, true) => configuration.changes(&before),
@@ -397,27 +422,13 @@ async fn store_versions(
                 continue;
             }
             number = number.saturating_add(1);
-            // The entry in `managedFields` is older than the previous version, so the author of
-            // this change is unknown.
+            // If the entry in `managedFields` is older than the previous version, it describes an
+            // earlier change. The author of this change is then unknown.
             if configuration.at < stored_at && configuration.request.is_none() {
                 (configuration.at, configuration.manager) = (object.changed_at, String::new());
             }
-            let SeenConfiguration { doc, at, manager, request, .. } = &*configuration;
-            let version = SignedVersion {
-                cluster,
-                kind: &object.kind,
-                namespace,
-                name: &object.name,
-                number,
-                request: request.map(|request| request.0),
-                config: config_hash(&without_nul(&doc.to_string())),
-            };
-            new.push(json!({
-                "cluster": cluster, "kind": object.kind, "namespace": namespace, "name": object.name, "number": number,
-                "at": at, "manager": manager, "request": request, "changes": changes, "config": doc,
-                "signature": ledger.keys.sign("version", &version),
-            }));
-            (before, is_signed) = (doc.clone(), true);
+            new.push(signed_row(ledger, cluster, object, number, configuration, &changes));
+            (before, is_signed) = (configuration.doc.clone(), true);
         }
     }
     if new.is_empty() {
@@ -435,4 +446,31 @@ async fn store_versions(
     );
     query.execute(&mut *tx).await?;
     Ok(())
+}
+
+/// Returns a signed row of the table `object_version` as JSON.
+fn signed_row(
+    ledger: &Ledger,
+    cluster: &str,
+    object: &KnownObject,
+    number: i32,
+    configuration: &SeenConfiguration,
+    changes: &[String],
+) -> Value {
+    let SeenConfiguration { doc, at, manager, request, .. } = configuration;
+    let namespace = object.namespace.as_deref().unwrap_or_default();
+    let version = SignedVersion {
+        cluster,
+        kind: &object.kind,
+        namespace,
+        name: &object.name,
+        number,
+        request: request.map(|request| request.0),
+        config: config_hash(&without_nul(&doc.to_string())),
+    };
+    json!({
+        "cluster": cluster, "kind": object.kind, "namespace": namespace, "name": object.name, "number": number,
+        "at": at, "manager": manager, "request": request, "changes": changes, "config": doc,
+        "signature": ledger.keys.sign("version", &version),
+    })
 }

@@ -50,18 +50,17 @@ impl Investigation {
 }
 
 impl Ledger {
-    /// Starts an investigation, unless this identity is already investigating the incident. A
-    /// person may start `per_hour` investigations per hour, counted over all of the person's
-    /// `identities`. If that limit is reached, returns the time at which the next investigation may
-    /// start.
+    /// Starts an investigation, unless this identity is already investigating the incident. All
+    /// `identities` of a person share the limit `per_hour`. If the limit is reached, returns when
+    /// the next investigation may start.
     pub async fn begin_investigation(
         &self,
         asked: &Investigation,
         identities: &[String],
         per_hour: u32,
     ) -> Result<Option<Timestamp>> {
-        let (wrong, hour) = (sql("begin an investigation"), SignedDuration::from_hours(1));
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let (db_error, hour) = (sql("begin an investigation"), SignedDuration::from_hours(1));
+        let mut tx = self.begin().await.map_err(db_error)?;
         lock(&mut tx, "investigations").await?;
         let entry = json!({ "incident": asked.incident, "place": asked.place });
         let query = sqlx::query!(
@@ -77,7 +76,7 @@ impl Ledger {
             self.keys.sign("investigation", &asked.signed()),
             entry.to_string()
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let query = sqlx::query_scalar!(
             "select asked_at from investigation
              where actor = any ($1) and asked_at > $2 and asked_at < $2::timestamptz + interval '2 hours'
@@ -86,10 +85,10 @@ impl Ledger {
             utc(asked.asked_at - hour),
             i64::from(per_hour)
         );
-        if let Some(first) = query.fetch_optional(&mut *tx).await.map_err(wrong)? {
+        if let Some(first) = query.fetch_optional(&mut *tx).await.map_err(db_error)? {
             return Ok(Some(timestamp(first) + hour));
         }
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Incident);
         Ok(None)
     }
@@ -97,7 +96,7 @@ impl Ledger {
     /// Claims an open investigation. Another worker can take it over after `lease`. Deletes
     /// investigations without a valid signature, because they would block others.
     pub async fn claim_investigation(&self, lease: Duration) -> Result<Option<(Investigation, ModelUsage)>> {
-        let wrong = sql("claim an investigation");
+        let db_error = sql("claim an investigation");
         loop {
             let query = sqlx::query_as!(
                 InvestigationRow,
@@ -109,14 +108,16 @@ impl Ledger {
                  returning i.key, i.incident, i.actor, i.place, i.asked_at, i.tokens, i.cost, i.signature",
                 lease.as_secs_f64()
             );
-            let Some(row) = query.fetch_optional(&self.pool).await.map_err(wrong)? else { return Ok(None) };
+            let Some(row) = query.fetch_optional(&self.pool).await.map_err(db_error)? else {
+                return Ok(None);
+            };
             let key = row.key.clone();
             if let Some(claimed) = self.signed_investigation(row) {
                 return Ok(Some(claimed));
             }
             let query =
                 sqlx::query!("/* investigation.forged */ delete from investigation where key = $1", key);
-            query.execute(&self.pool).await.map_err(wrong)?;
+            query.execute(&self.pool).await.map_err(db_error)?;
         }
     }
 
@@ -147,8 +148,8 @@ impl Ledger {
         query.execute(&self.pool).await.map(drop).map_err(sql("continue an investigation"))
     }
 
-    /// Returns the cost of all investigations that began after `since`. Start times more than two
-    /// days after `since` are forged, and are ignored.
+    /// Returns the cost of the investigations that began in the two days after `since`. Later start
+    /// times must be forged.
     pub async fn investigation_cost(&self, since: Timestamp) -> Result<f64> {
         let query = sqlx::query_scalar!(
             r#"select coalesce(sum(cost), 0) as "cost!" from investigation
@@ -158,9 +159,9 @@ impl Ledger {
         query.fetch_one(&self.pool).await.map_err(sql("add up the cost of investigations"))
     }
 
-    /// Ends an investigation: stores `card` as its answer, and posts the card `said` in its chat
-    /// room. If `only_for` names a person, only this person sees the posted card. Does nothing if
-    /// another worker was faster. `about` becomes part of the log entry.
+    /// Ends an investigation, unless another worker already has. Stores `card` as its answer, adds
+    /// `about` to the audit log, and posts `said` in its chat room. If `only_for` is set, only that
+    /// person sees the post.
     pub async fn end_investigation(
         &self,
         asked: &Investigation,
@@ -170,8 +171,8 @@ impl Ledger {
         about: &Value,
         now: Timestamp,
     ) -> Result<()> {
-        let wrong = sql("end an investigation");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("end an investigation");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let query = sqlx::query!(
             "/* investigation.end */ with ended as (
                  update investigation set due_at = null, card = $2 where key = $1 and due_at is not null returning 1)
@@ -182,14 +183,14 @@ impl Ledger {
             asked.actor.as_str(),
             about.to_string()
         );
-        let ended = query.execute(&mut *tx).await.map_err(wrong)?;
+        let ended = query.execute(&mut *tx).await.map_err(db_error)?;
         if ended.rows_affected() > 0
             && let Some(place) = &asked.place
         {
             let key = format!("investigation:{}", asked.key);
             post_card(&mut *tx, &self.keys, &key, place, only_for, said).await?;
         }
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Card);
         Ok(())
     }

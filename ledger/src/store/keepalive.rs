@@ -32,7 +32,7 @@ impl Relay {
         if options.get_socket().is_some() || host.starts_with('/') {
             return Ok(None);
         }
-        // A URL has brackets around an IPv6 address.
+        // Remove the brackets that a URL has around an IPv6 address.
         let server = (host.trim_matches(['[', ']']).to_string(), port);
         // A leading NUL makes this an abstract socket, which needs no file.
         let folder = format!("\0petrel-{}", Uuid::new_v4().simple());
@@ -97,7 +97,7 @@ mod tests {
     async fn the_server_soon_ends_a_session_with_unacknowledged_data() {
         let (url, _) = test_database("user_timeout").await.unwrap();
         let ledger = Ledger::connect(&Connect { url, connections: 2, keys: test_keys() }).await.unwrap();
-        // On a Unix socket, `show` always returns 0.
+        // Read `reset_val`, because `show tcp_user_timeout` always returns 0 on a Unix socket.
         let query = "select reset_val from pg_settings where name = 'tcp_user_timeout'";
         let timeout: String = sqlx::query_scalar(query).fetch_one(&ledger.pool).await.unwrap();
         assert_eq!(timeout, "30000");

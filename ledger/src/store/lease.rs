@@ -97,12 +97,11 @@ impl Ledger {
         }
     }
 
-    /// Takes the lease if it is free, expired or already held by `holder`. A renewed lease keeps
-    /// its epoch. Ignores a lease that lasts longer than an hour, because it is forged and would
-    /// block the task.
+    /// Takes the lease if it is free or expired, or renews it for `holder` with the same epoch. A
+    /// lease that lasts longer than an hour must be forged, and counts as free.
     pub async fn take_lease(&self, name: &str, holder: &str, lasts: Duration) -> Result<Option<Lease>> {
-        // Most calls come from replicas that cannot get the lease, so these calls must not write.
-        // An upsert would lock the row before checking the condition.
+        // Avoid an upsert, which would lock the row even if the lease is taken. Most calls come
+        // from replicas that cannot get the lease, and should not write.
         let query = sqlx::query_scalar!(
             "/* lease.take */ update lease
              -- Limit the number, because a forged one could cause an overflow.

@@ -37,9 +37,8 @@ pub struct LimitReached {
 }
 
 impl Ledger {
-    /// Checks the limits for a claimed run before its first change. Returns the first limit that is
-    /// reached. Counts only runs that started earlier, so that exactly as many runs continue as the
-    /// limit allows.
+    /// Returns the first concurrency limit that stops a claimed run from making its first change.
+    /// Counts only runs that started earlier, so that competing runs do not all stop each other.
     pub async fn limit_reached_before(
         &self,
         claim: &Claim,
@@ -105,8 +104,8 @@ pub(super) async fn is_in_budget(tx: &mut PgConnection, request: &Request, per_h
     Ok(count <= i64::from(per_hour))
 }
 
-/// Returns the first limit that other active requests have reached. Waiting runs are not active. If
-/// `run` is set, counts only runs that started earlier.
+/// Returns the first concurrency limit that other requests already fill. Waiting runs do not count.
+/// If `run` is set, only runs that started before it count.
 async fn first_reached(
     connection: &mut PgConnection,
     limits: &[ConcurrencyLimit],

@@ -54,7 +54,7 @@ impl Ledger {
                     Ok(None) => waker.apply_event(Wake::Lost),
                     Err(sqlx::Error::PoolClosed) => break,
                     Err(error) => {
-                        tracing::warn!(%error, "not listening for changes; trying again");
+                        tracing::warn!(%error, "cannot listen for notifications from the database; trying again");
                         tokio::time::sleep(RETRY).await;
                         waker.apply_event(Wake::Lost);
                     }

@@ -9,11 +9,12 @@ use serde_json::Value;
 use sqlx::{Postgres, Transaction};
 use std::collections::HashMap;
 
-/// Maximum number of logs with state per intake. Senders choose the names, so there could be many.
+/// Maximum number of logs per intake whose state Petrel stores. The limit is needed because senders
+/// can invent any number of log names.
 const MAX_LOGS_PER_INTAKE: i64 = 10_000;
 
-/// The state of some logs, and a lock on their intake. The lock is released when this value is
-/// stored or dropped.
+/// The state of some logs of one intake. Holds a lock on the intake until this value is stored or
+/// dropped.
 pub struct LogMemory {
     tx: Transaction<'static, Postgres>,
     intake: String,
@@ -26,30 +27,30 @@ pub struct LogMemory {
 impl Ledger {
     /// Locks the state of an intake, and reads the state of these logs.
     pub async fn log_memory(&self, intake: &str, logs: &[String]) -> Result<LogMemory> {
-        let wrong = sql("read the state of log rules");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("read the state of log rules");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let query =
             sqlx::query!("select pg_advisory_xact_lock(hashtext('petrel.log_memory'), hashtext($1))", intake);
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let query = sqlx::query!(
             r#"select log, doc::text as "doc!" from log_memory where intake = $1 and log = any ($2)"#,
             intake,
             logs
         );
-        let rows = query.fetch_all(&mut *tx).await.map_err(wrong)?;
+        let rows = query.fetch_all(&mut *tx).await.map_err(db_error)?;
         // State that cannot be read counts as empty.
         let doc = |doc: String| self.readable("log memory", &doc).unwrap_or_default();
         let docs = rows.into_iter().map(|row| (row.log, doc(row.doc))).collect();
         let query =
             sqlx::query_scalar!(r#"select count(*) as "count!" from log_memory where intake = $1"#, intake);
-        let count = query.fetch_one(&mut *tx).await.map_err(wrong)?;
+        let count = query.fetch_one(&mut *tx).await.map_err(db_error)?;
         let room = usize::try_from(MAX_LOGS_PER_INTAKE - count).unwrap_or(0);
         Ok(LogMemory { tx, intake: intake.into(), docs, room })
     }
 
-    /// Returns up to 500 logs that have received nothing since `before`, grouped by intake. Also
-    /// returns logs with a time in the future, which is forged and would never expire.
-    pub async fn resting_logs(&self, before: Timestamp) -> Result<HashMap<String, Vec<String>>> {
+    /// Returns up to 500 logs that have received nothing since `before`, grouped by intake.
+    /// Includes logs with a forged time in the future, which would otherwise never expire.
+    pub async fn idle_logs(&self, before: Timestamp) -> Result<HashMap<String, Vec<String>>> {
         let query = sqlx::query!(
             "select intake, log from log_memory where at < $1 or at > $1::timestamptz + interval '1 day' order by at limit 500",
             utc(before)
@@ -64,7 +65,7 @@ impl Ledger {
 impl LogMemory {
     /// Replaces the state of these logs. Deletes the state of logs with `None`.
     pub async fn store(mut self, changed: Vec<(String, Option<Value>)>, now: Timestamp) -> Result<()> {
-        let wrong = sql("store the state of log rules");
+        let db_error = sql("store the state of log rules");
         let (kept, gone): (Vec<_>, Vec<_>) = changed.into_iter().partition(|(_, doc)| doc.is_some());
         let gone: Vec<String> = gone.into_iter().map(|(log, _)| log).collect();
         let (logs, docs): (Vec<String>, Vec<String>) =
@@ -75,7 +76,7 @@ impl LogMemory {
                 self.intake,
                 &gone
             );
-            query.execute(&mut *self.tx).await.map_err(wrong)?;
+            query.execute(&mut *self.tx).await.map_err(db_error)?;
         }
         if !logs.is_empty() {
             let query = sqlx::query!(
@@ -87,8 +88,8 @@ impl LogMemory {
                 &docs,
                 utc(now)
             );
-            query.execute(&mut *self.tx).await.map_err(wrong)?;
+            query.execute(&mut *self.tx).await.map_err(db_error)?;
         }
-        self.tx.commit().await.map_err(wrong)
+        self.tx.commit().await.map_err(db_error)
     }
 }

@@ -15,16 +15,16 @@ impl Ledger {
         now: Timestamp,
         change: impl FnOnce(Option<Value>) -> (Value, T),
     ) -> Result<T> {
-        let wrong = sql("store log messages");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("store log messages");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let query = sqlx::query!(
             "select pg_advisory_xact_lock(hashtext('petrel.log_messages'), hashtext($1))",
             place
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let query =
             sqlx::query_scalar!(r#"select doc::text as "doc!" from log_messages where place = $1"#, place);
-        let stored = query.fetch_optional(&mut *tx).await.map_err(wrong)?;
+        let stored = query.fetch_optional(&mut *tx).await.map_err(db_error)?;
         let (doc, result) = change(stored.and_then(|doc| self.readable("log messages", &doc)));
         let query = sqlx::query!(
             "/* log_messages.store */ insert into log_messages (place, doc, at) values ($1, $2::text::json, $3)
@@ -33,8 +33,8 @@ impl Ledger {
             without_nul(&doc.to_string()),
             utc(now)
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
-        tx.commit().await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
+        tx.commit().await.map_err(db_error)?;
         Ok(result)
     }
 

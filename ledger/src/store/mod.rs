@@ -89,7 +89,7 @@ pub use people::*;
 pub use picture::*;
 pub use prune::*;
 pub use pull_request::*;
-pub use request::{Decided, Related, Stored, Voted, WaitingIncident};
+pub use request::{Decided, RequestOrigin, Stored, Voted, WaitingIncident};
 pub use room::*;
 pub use run::{Replan, Replanned};
 pub(crate) use schema::schema_hash;
@@ -111,21 +111,21 @@ use uuid::Uuid;
 /// A connection that was idle for longer than this is tested before use. Testing each time would
 /// cost a round trip.
 const PING_AFTER_IDLE: Duration = Duration::from_secs(5);
-const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A handle to the database. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Ledger {
     pool: PgPool,
     keys: Keys,
-    /// Rows that this process ignores, as in [`Ledger::forged_rows`].
+    /// Rows that this process ignores as forged or unreadable. See [`Ledger::forged_rows`].
     ignored: Arc<Mutex<BTreeMap<String, String>>>,
     /// Counts refused messages of unknown identities.
     strangers: Arc<Rates>,
     waker: notify::Waker,
-    /// Limits how many callers wait for the lock of a cluster. Each of them holds a connection that
-    /// others need.
-    changing: Arc<Semaphore>,
+    /// Limits how many callers wait for the lock of a cluster, because each waiting caller occupies
+    /// a connection of the pool.
+    cluster_lock_permits: Arc<Semaphore>,
 }
 
 /// How to connect to the database.
@@ -141,9 +141,9 @@ pub struct Connect {
 impl Ledger {
     /// Connects, and checks that the schema has the right version. Does not migrate it.
     pub async fn connect(to: &Connect) -> Result<Ledger> {
-        let wrong = sql("connect to the database");
+        let db_error = sql("connect to the database");
         let mut options = PgConnectOptions::from_str(&to.url)
-            .map_err(wrong)?
+            .map_err(db_error)?
             // The name of this process in `pg_stat_activity`. Other replicas use it to see whether
             // the process still holds its leases.
             .application_name(&format!("petrel-{}-{}", std::process::id(), Uuid::new_v4().simple()))
@@ -154,26 +154,27 @@ impl Ledger {
                 ("tcp_keepalives_idle", "15"),
                 ("tcp_keepalives_interval", "5"),
                 ("tcp_keepalives_count", "3"),
-                // Keepalives do not apply while sent data is unacknowledged. In milliseconds.
+                // Also end a session whose sent data stays unacknowledged, because keepalives do
+                // not detect this case. The value is in milliseconds.
                 ("tcp_user_timeout", "30000"),
             ])
             // Use generic plans: statements find rows by key, so planning each call would take
             // longer than running it. The generic plan assumes that a bound `LIMIT` selects 10 % of
             // a table, so lists write their limit into the text of the statement.
             .options([("plan_cache_mode", "force_generic_plan")])
-            // Generic plans are cached. A sequential scan that was chosen for a small table would
-            // stay in use after the table has grown.
+            // Avoid sequential scans. Generic plans are cached, so a scan that was chosen for a
+            // small table would stay in use after the table has grown.
             .options([("enable_seqscan", "off")])
             // JIT compilation would take longer than running these queries.
             .options([("jit", "off")]);
         // Connect once before creating the pool, because the pool hides the reason of a failure.
-        let first = tokio::time::timeout(CONNECT_WITHIN, PgConnection::connect_with(&options)).await;
-        let first = first.map_err(|_| wrong(sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())))?;
-        first.map_err(wrong)?.close().await.map_err(wrong)?;
-        let relay = keepalive::Relay::open(&mut options).map_err(|error| wrong(error.into()))?;
+        let first = tokio::time::timeout(CONNECT_TIMEOUT, PgConnection::connect_with(&options)).await;
+        let first = first.map_err(|_| db_error(sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())))?;
+        first.map_err(db_error)?.close().await.map_err(db_error)?;
+        let relay = keepalive::Relay::open(&mut options).map_err(|error| db_error(error.into()))?;
         let pool = PgPoolOptions::new()
             .max_connections(to.connections)
-            .acquire_timeout(CONNECT_WITHIN)
+            .acquire_timeout(CONNECT_TIMEOUT)
             .test_before_acquire(false)
             .before_acquire(|connection, meta| {
                 Box::pin(async move {
@@ -189,14 +190,14 @@ impl Ledger {
             tokio::spawn(async move { closed.do_until(relay.serve()).await });
         }
         schema::check(&pool).await?;
-        let changing = Arc::new(Semaphore::new((to.connections as usize / 4).max(1)));
+        let cluster_lock_permits = Arc::new(Semaphore::new((to.connections as usize / 4).max(1)));
         Ok(Ledger {
             waker: notify::Waker::start(pool.clone()),
             pool,
             keys: to.keys.clone(),
             ignored: Arc::default(),
             strangers: Arc::default(),
-            changing,
+            cluster_lock_permits,
         })
     }
 

@@ -14,14 +14,15 @@ pub enum Notice {
     BreakGlass,
     /// The result of a request is unknown, and a person must check.
     Unknown,
-    /// A running request has a question. It goes to the rooms that get notices about approvals.
+    /// A running request has a question. The notice goes to the rooms that get notices about
+    /// approvals.
     #[serde(skip)]
     Question,
     /// An incident opened. The notice is a card that shows its current state.
     Incidents,
     /// A scheduled inspection has new findings, or a finding is solved.
     Inspections,
-    /// A request has ended that people were waiting for. The notice goes to the rooms with its
+    /// A request that people were waiting for has ended. The notice goes to the rooms with its
     /// card.
     #[serde(skip)]
     Result,
@@ -70,8 +71,8 @@ impl Ledger {
         Ok(notices.collect())
     }
 
-    /// Marks a notice as posted in all its rooms. Does nothing if the notice is due again, because
-    /// the claim has expired or the run has asked another question.
+    /// Marks a notice as posted in all its rooms. Does nothing if the notice has become due again,
+    /// which happens when its claim expires or the run asks another question.
     pub async fn posted(&self, notice: &DueNotice) -> Result<()> {
         let query = sqlx::query!(
             "/* notice.posted */ update notice set posted_at = clock_timestamp()

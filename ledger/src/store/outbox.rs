@@ -65,8 +65,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Lists the rooms that show the card of a request or incident. For direct messages, also the
-    /// person.
+    /// Lists the rooms that show the card of a request or incident. For a direct message, also
+    /// returns the recipient.
     pub async fn shown_in(&self, subject: Uuid) -> Result<Vec<(Place, Option<Actor>)>> {
         let query = sqlx::query!(
             "/* outbox.shown_in */ select place, only_for from delivery join card on card.id = delivery.card
@@ -79,8 +79,8 @@ impl Ledger {
         Ok(rows.into_iter().map(|row| (Place(row.place), actor(row.only_for))).collect())
     }
 
-    /// Redraws the cards of these requests. Call this when they show changed data from outside the
-    /// database.
+    /// Redraws the cards of these requests. Call this after a change of data that the cards show,
+    /// but that is not stored in the database.
     pub async fn redraw(&self, requests: &[RequestId]) -> Result<()> {
         let query = sqlx::query!(
             "/* outbox.redraw */ update card set version = version + 1 where id in (
@@ -106,10 +106,10 @@ pub(super) async fn post_card(
 ) -> Result<Option<CardId>> {
     let only_for = only_for.map(Actor::as_str);
     let query = sqlx::query_scalar!(
-        "/* outbox.say */ with said as (
+        "/* outbox.post */ with posted as (
              insert into card (id, said, key) values ($1, $2::text::json, $3) on conflict (key) do nothing returning id
          )
-         insert into delivery (card, place, only_for, wanted) select id, $4, $5, 1 from said returning card",
+         insert into delivery (card, place, only_for, wanted) select id, $4, $5, 1 from posted returning card",
         CardId::new().0,
         encrypt(keys, &encryption_context(key, &place.0, only_for), card),
         key,
@@ -120,8 +120,8 @@ pub(super) async fn post_card(
     Ok(posted.map(CardId))
 }
 
-/// Identifies a card for encryption. Without the key file, nobody can forge a card, read a link
-/// code in it, or redirect it to another person or room.
+/// Returns the context that binds an encrypted card to its key, room and recipient. Without the key
+/// file, nobody can then redirect the card to another person or room.
 pub(super) fn encryption_context<'a>(
     key: &'a str,
     place: &'a str,

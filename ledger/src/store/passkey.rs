@@ -64,8 +64,9 @@ impl Ledger {
         Ok(signed.map(passkey).collect())
     }
 
-    /// Counts the passkeys of a person, also those without a valid signature. Otherwise an attacker
-    /// could damage all of them, and then add a "first" one.
+    /// Counts the passkeys of a person, including those without a valid signature. Otherwise an
+    /// attacker could damage all signatures, and then register a passkey as if it were the person's
+    /// first.
     pub async fn stored_passkeys(&self, person: &Person) -> Result<usize> {
         let query =
             sqlx::query_scalar!(r#"select count(*) as "count!" from passkey where person = $1"#, person.0);

@@ -81,11 +81,12 @@ pub struct DueRun {
 }
 
 impl Ledger {
-    /// Releases a started run until somebody wakes it. If somebody has cancelled the request,
-    /// returns that person and writes nothing. During undo, a run cannot be cancelled.
+    /// Takes a started run from its worker and lets it wait until it is woken. If somebody has
+    /// cancelled the request, returns that person and writes nothing, unless the run is undoing its
+    /// changes.
     pub async fn pause_run(&self, fence: &Fence, wait: &RunWait, now: Timestamp) -> Result<Option<Actor>> {
-        let wrong = sql("pause a run");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("pause a run");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let Locked::Held { run, request, runner } = lock_run_and_request(&mut tx, self, fence).await? else {
             return Err(LedgerError::Fenced(fence.run));
         };
@@ -111,7 +112,7 @@ impl Ledger {
             wait.frees_target,
             wait.is_verified.then(|| self.keys.sign("verified", &run.id))
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let warn_at = wait.until - WARN_BEFORE;
         if wait.frees_target && run.phase == Phase::Act && warn_at > now {
             let query = sqlx::query!(
@@ -121,13 +122,13 @@ impl Ledger {
                 request.revision as i32,
                 utc(warn_at)
             );
-            query.execute(&mut *tx).await.map_err(wrong)?;
+            query.execute(&mut *tx).await.map_err(db_error)?;
         }
         let body = json!({
             "run": run.id, "waits_for": wait.waits_for, "until": wait.until, "question": wait.question,
         });
         record(&mut tx, request.id, "run.waiting", &runner, body, now).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         Ok(None)
     }
@@ -162,8 +163,8 @@ impl Ledger {
         to_json(&(text, signature))
     }
 
-    /// Returns `None` if the signature is invalid, or if this version cannot read the watch. Then
-    /// the next worker of the run checks its conditions.
+    /// Reads the stored conditions that a run waits for. Returns `None` if they are unreadable or
+    /// their signature is invalid. A worker then checks the conditions instead of the poller.
     fn read_watch(&self, run: RunId, stored: &str) -> Option<PolledConditions> {
         let (text, signature): (String, String) = read(stored).unwrap_or_default();
         let is_signed = self.is_signed("watch", format_args!("of run {run}"), &(run, &text), &signature);
@@ -179,7 +180,7 @@ impl Ledger {
             question: &'a RunQuestion,
             signature: String,
         }
-        // Parse the question before signing it, because parsing can round numbers.
+        // Sign the question as it will be read back from JSON, because parsing can round numbers.
         let as_read: RunQuestion = read(&to_json(question)?)?;
         let signature = self.keys.sign("question", &(run, as_read.digest()));
         to_json(&Signed { question, signature })
@@ -204,9 +205,8 @@ impl Ledger {
         Some(run)
     }
 
-    /// Lets a worker claim a waiting run. If a break-glass request has interrupted the run, does
-    /// nothing until the planned end of the wait, because the run waits for a person. After that
-    /// time the run wakes anyway, so that temporary changes still end.
+    /// Wakes a waiting run, so that a worker can claim it. A run that does not hold its target,
+    /// such as a temporary change in effect, wakes only after its planned end.
     pub async fn wake_run(&self, run: RunId) -> Result<()> {
         let query = sqlx::query!(
             "/* run.wake */ update run set waits_for = null, waits_until = null, due_at = null, watch = null
@@ -221,8 +221,8 @@ impl Ledger {
 
     /// Interrupts waiting runs whose targets an approved break-glass request needs.
     pub async fn preempt_waiting_runs(&self, now: Timestamp) -> Result<()> {
-        let wrong = sql("give a target to a break-glass request");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("give a target to a break-glass request");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let query = sqlx::query!(
             r#"/* run.leave */ select waiting.id, waiting.request, emergency.request as "by"
                from run emergency join run waiting on shares_target(waiting, emergency)
@@ -232,7 +232,7 @@ impl Ledger {
                  and not waiting.aside
                for no key update of waiting skip locked"#
         );
-        let runs = query.fetch_all(&mut *tx).await.map_err(wrong)?;
+        let runs = query.fetch_all(&mut *tx).await.map_err(db_error)?;
         if runs.is_empty() {
             return Ok(());
         }
@@ -247,12 +247,12 @@ impl Ledger {
                 format!("paused, because break-glass request {} needs the same target", by.short()),
                 self.signed_question(RunId(run.id), &question)?
             );
-            query.execute(&mut *tx).await.map_err(wrong)?;
+            query.execute(&mut *tx).await.map_err(db_error)?;
             let request = RequestId(run.request);
             record(&mut tx, request, "run.paused", "petrel", json!({"run": run.id, "by": by}), now).await?;
             self.wake(Wake::Request(request));
         }
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Run);
         Ok(())
     }
@@ -285,9 +285,9 @@ impl Ledger {
         given: &GivenChoice,
         question: Option<Digest>,
     ) -> Result<Decided> {
-        let wrong = sql("answer a run's question");
+        let db_error = sql("answer a run's question");
         let refused = |refusal| Ok(Decided::Refused(refusal));
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(db_error)?;
         let Some(request) = lock_request(&mut tx, self, id).await? else {
             return refused(Refusal::NoSuchRequest);
         };
@@ -301,14 +301,14 @@ impl Ledger {
             id.0,
             request.revision as i32
         );
-        let row = query.fetch_optional(&mut *tx).await.map_err(wrong)?;
+        let row = query.fetch_optional(&mut *tx).await.map_err(db_error)?;
         let Some(row) = row else { return refused(not_asked()) };
         let (run, steps) = (self.parse_run_row(&row.run), self.readable_rows("step", &row.steps));
         let Some(asked) = run.as_ref().and_then(Run::asks) else { return refused(not_asked()) };
         let seen = asked.digest();
         if question.is_some_and(|question| question != seen) {
-            // If a break-glass request has replaced the question, nobody may have answered the old
-            // one, so do not refuse with `Answered`.
+            // The person answered an older question. Usually somebody else has answered it first,
+            // but a break-glass request can also replace an unanswered question.
             let is_paused = matches!(asked.asks, Asks::Paused { .. });
             return refused(if is_paused { not_asked() } else { Refusal::Answered });
         }
@@ -343,7 +343,7 @@ impl Ledger {
             utc(given.at),
             self.keys.sign("answer", &signed_answer(id, &seen, given))
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let is_settled = asked.settled(&request.ask.person, &all).is_some();
         if is_settled {
             wake_paused(&mut tx, id).await?;
@@ -352,7 +352,7 @@ impl Ledger {
             "person": given.person, "groups": given.groups, "choice": given.choice, "reason": given.reason, "question": asked,
         });
         record(&mut tx, id, "run.answered", given.actor.as_str(), body, given.at).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         if is_settled {
             self.wake(Wake::Run);

@@ -43,7 +43,8 @@ pub struct LinkOffer {
 pub enum Redeemed {
     /// The identity now belongs to this person.
     Linked(LinkOffer),
-    /// The code is unknown, used, replaced or expired. The answer does not say which.
+    /// The code is unknown, used, replaced or expired. Petrel does not reveal which of these
+    /// applies.
     Wrong,
     /// The identity has typed too many wrong codes recently.
     TooMany,
@@ -141,8 +142,8 @@ impl Ledger {
         rows.into_iter().filter(|link| self.is_signed_link(link)).map(link).collect()
     }
 
-    /// Stores the hash of a new code, which replaces the person's earlier code. Returns `false` if
-    /// this key already has a code.
+    /// Stores the hash of a new code for linking identities, which replaces the person's earlier
+    /// code. Returns `false` if the offer's key already has a code.
     pub async fn offer_link(
         &self,
         offer: &LinkOffer,
@@ -285,7 +286,7 @@ impl Ledger {
     }
 
     /// Invalidates a code that was typed without linking anybody, because others may have seen it.
-    pub async fn spoil_link(&self, code: &CodeHash, actor: &Actor, now: Timestamp) -> Result<()> {
+    pub async fn invalidate_link_code(&self, code: &CodeHash, actor: &Actor, now: Timestamp) -> Result<()> {
         let query = sqlx::query!(
             "/* people.spoil */ with spoilt as (
                  update link_offer set used_by = $2, used_at = $3 where code = $1 and used_at is null returning person)

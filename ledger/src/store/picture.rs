@@ -19,7 +19,8 @@ pub struct StoredPicture {
     pub guard: Value,
 }
 
-/// Returns the signed fields of a picture. People see pictures on the cards that they approve.
+/// Returns the signed fields of a picture. Pictures are signed because people rely on them when
+/// they approve a request.
 fn signed_picture(picture: &StoredPicture) -> impl Serialize {
     let hash = |bytes: &[u8]| hex::encode(Sha256::digest(bytes));
     (picture.id.0, &picture.alt, picture.guard.to_string(), hash(picture.svg.as_bytes()), hash(&picture.png))
@@ -28,10 +29,10 @@ fn signed_picture(picture: &StoredPicture) -> impl Serialize {
 impl Ledger {
     /// Stores a picture. Replaces a row with the same id, which may be forged.
     pub async fn keep_picture(&self, picture: &StoredPicture, now: Timestamp) -> Result<()> {
-        let wrong = sql("store a picture");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("store a picture");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let query = sqlx::query!("delete from picture where id = $1", picture.id.0);
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let signature = self.keys.sign("picture", &signed_picture(picture));
         let query = sqlx::query!(
             "/* picture.keep */ insert into picture (id, alt, svg, png, at, guard, signature)
@@ -45,8 +46,8 @@ impl Ledger {
             picture.guard.to_string(),
             signature
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
-        tx.commit().await.map_err(wrong)
+        query.execute(&mut *tx).await.map_err(db_error)?;
+        tx.commit().await.map_err(db_error)
     }
 
     /// Returns `None` if the picture does not exist, was deleted, or has no valid signature.

@@ -11,11 +11,11 @@ use uuid::Uuid;
 /// How long to keep data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// For dry runs, messages in rooms, cards, pictures, investigations, and the known log messages
-    /// of workloads.
+    /// How long to keep dry runs, messages in rooms, cards, pictures, investigations, and the known
+    /// log messages of workloads.
     pub rooms: SignedDuration,
-    /// For events and their keys, notices, wrong codes and expired sessions. Platforms repeat an
-    /// event for hours, not for days.
+    /// How long to keep events and their keys, notices, wrong link codes and expired sessions. Days
+    /// are enough, because platforms repeat an event only for hours.
     pub events: SignedDuration,
 }
 

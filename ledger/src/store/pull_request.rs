@@ -32,7 +32,8 @@ pub enum PullState {
 
 names!(PullState { Open = "open", Merged = "merged", Closed = "closed" });
 
-/// The signed fields of a row. Cards show the link, so nobody else may write it.
+/// The signed fields of a pull request's row. The row is signed so that an attacker cannot put a
+/// link on a card.
 #[derive(Deserialize)]
 struct PullRow {
     request: RequestId,
@@ -50,8 +51,8 @@ impl Ledger {
         by: &str,
         now: Timestamp,
     ) -> Result<()> {
-        let wrong = sql("store a pull request");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("store a pull request");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let query = sqlx::query!(
             "/* pull_request.keep */ insert into pull_request
                  (request, repository, number, url, state, opened_at, due_at, signature, base)
@@ -69,12 +70,12 @@ impl Ledger {
             self.keys.sign("pull request", &(request, pull)),
             pull.base
         );
-        let written = query.execute(&mut *tx).await.map_err(wrong)?;
+        let written = query.execute(&mut *tx).await.map_err(db_error)?;
         if written.rows_affected() > 0 {
             let kind = format!("pull_request.{}", pull.state.as_str());
             record(&mut tx, request, &kind, by, json!(pull), now).await?;
         }
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Request(request));
         Ok(())
     }

@@ -20,8 +20,8 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use std::time::Duration;
 
-/// How often workers try to claim a run that they cannot read, before Petrel ends the run. Another
-/// replica may have a newer key file, or a newer version of Petrel.
+/// Petrel ends a run after this many claims by workers that could not read it. Until then, a
+/// replica with a newer key file or a newer version may claim it.
 const PATIENCE: u32 = 20;
 /// The reason for ending a run that only another version of Petrel can read.
 const OTHER_VERSION: &str =
@@ -53,12 +53,12 @@ struct ClaimedRun {
 }
 
 impl Ledger {
-    /// Claims up to `most` runs. Runs with an expired lease come first, then break-glass requests,
-    /// then the oldest runs. Skips runs whose target another run has locked, and runs whose plan is
-    /// encrypted with an unknown key. If it returns fewer than `most`, no other run is ready.
+    /// Claims up to `most` runs; fewer means that no more are ready. Runs with an expired lease
+    /// come first, then break-glass requests, then the oldest. Skips runs whose target is locked or
+    /// whose plan needs an unknown key.
     ///
-    /// The first claim sets the state of the request to `running`, unless it has expired (G2).
-    /// Later claims increase `attempt`.
+    /// The first claim sets the request to `running`, unless it has expired (G2). Later claims
+    /// increase `attempt`.
     pub async fn claim_runs(
         &self,
         worker: &str,
@@ -111,16 +111,16 @@ impl Ledger {
                 // More runs may be ready.
                 Ok(None) => self.wake(Wake::Run),
                 Err(error) => {
-                    tracing::error!(%error, "cannot read a claimed run; will retry when its lease expires")
+                    tracing::error!(%error, "cannot read a run from the queue; Petrel tries again when the run's lease expires")
                 }
             }
         }
         Ok(claims)
     }
 
-    /// Returns the claim if the request, its plan and its approval have valid signatures. Otherwise
-    /// ends the run. If a newer key or a newer version of Petrel may have signed the request, first
-    /// leaves the run to other replicas for some attempts.
+    /// Checks the signatures of a claimed run's request, plan and approval. Ends the run if one is
+    /// invalid. A run that may need a newer key or version is first left to other replicas for some
+    /// attempts.
     async fn approved_claim(&self, row: ClaimedRow, now: Timestamp) -> Result<Option<Claim>> {
         let request: RequestRow = read(&row.request)?;
         let id = RequestId(request.id);
@@ -139,7 +139,8 @@ impl Ledger {
         let request = self.signed_request(request).filter(|request| {
             let fields = SignedApproval::new(request, run.id, start_by);
             self.is_signed("approval", format_args!("of request {id}"), &fields, &approval)
-                // For a run that has started, the runner checks the expiry before the first change.
+                // Check the approval's expiry only on the first claim. After a takeover, the runner
+                // checks it before the first change.
                 && (request.state != RequestState::Approved || now < start_by)
         });
         let Some(mut request) = request else {
@@ -166,8 +167,8 @@ impl Ledger {
                 return self.end_forged(id, NO_PLAN, now).await;
             }
         };
-        // Without its checkpoints, the run could repeat a step. Read them even on the first
-        // attempt, because the attempt number could be forged.
+        // Read the checkpoints, so that the run repeats no step. Do so even on the first attempt,
+        // because the attempt number could be forged.
         let Some(steps) = self.steps(run.id).await? else {
             return self.end_forged(id, UNSIGNED_STEP, now).await;
         };
@@ -186,10 +187,10 @@ impl Ledger {
         because: &str,
         now: Timestamp,
     ) -> Result<Option<Claim>> {
-        let wrong = sql("end a forged run");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("end a forged run");
+        let mut tx = self.begin().await.map_err(db_error)?;
         end_forged(&mut tx, id, because, now).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         Ok(None)
     }
 
@@ -239,14 +240,14 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Related, testing};
+    use crate::{RequestOrigin, testing};
     use serde_json::value::RawValue;
 
     #[tokio::test]
     async fn a_run_with_an_unknown_step_is_left_to_replicas_of_the_newer_version() {
         let (ledger, owner_url) = testing::fresh("newerstep").await;
         let (request, plan) = (testing::request("checkout", testing::allow()), testing::plan("checkout"));
-        ledger.submit(&request, &plan, &[], &Related::Nothing).await.unwrap();
+        ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
         let known = RequestRow::new(&request, &ledger.keys).unwrap();
         let mut newer = RequestRow::new(&request, &ledger.keys).unwrap();
         let steps = newer.plan.get().replace(r#""do":"patch""#, r#""do":"teleport""#);

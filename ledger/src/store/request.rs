@@ -26,11 +26,11 @@ impl Ledger {
         request: &Request,
         plan: &Plan,
         limits: &[ConcurrencyLimit],
-        related: &Related,
+        origin: &RequestOrigin,
     ) -> Result<Stored> {
-        let wrong = sql("submit a request");
-        let mut tx = self.begin().await.map_err(wrong)?;
-        // With a planned start, the limits are checked at that time.
+        let db_error = sql("submit a request");
+        let mut tx = self.begin().await.map_err(db_error)?;
+        // If the request has a planned start, its limits are checked at that start, not now.
         let limits = if request.planned_wait(request.created_at).is_some() { &[] } else { limits };
         if let Some(reached) = limit::reached(&mut tx, limits, request).await? {
             return Ok(Stored::LimitReached(reached));
@@ -40,9 +40,9 @@ impl Ledger {
              on conflict (key) do nothing",
             RequestRow::new(request, &self.keys)?.json()?
         );
-        let stored = query.execute(&mut *tx).await.map_err(wrong)?;
+        let stored = query.execute(&mut *tx).await.map_err(db_error)?;
         if stored.rows_affected() == 0 {
-            tx.rollback().await.map_err(wrong)?;
+            tx.rollback().await.map_err(db_error)?;
             let key = &request.ask.key;
             if let Some(known) = self.request_by_key(key).await? {
                 return Ok(Stored::Known(known));
@@ -51,12 +51,12 @@ impl Ledger {
             // request. Use a signed variant of the key, which an attacker cannot guess.
             let key = format!("{key} {}", self.keys.sign("request key", key));
             let request = Request { ask: Ask { key, ..request.ask.clone() }, ..request.clone() };
-            return Box::pin(self.submit(&request, plan, limits, related)).await;
+            return Box::pin(self.submit(&request, plan, limits, origin)).await;
         }
-        if let Related::Budget(per_hour) = related
-            && !limit::is_in_budget(&mut tx, request, *per_hour).await?
+        if let RequestOrigin::Agent { requests_per_hour } = origin
+            && !limit::is_in_budget(&mut tx, request, *requests_per_hour).await?
         {
-            return Ok(Stored::OverBudget(*per_hour));
+            return Ok(Stored::OverBudget(*requests_per_hour));
         }
         let ask = &request.ask;
         let body = json!({
@@ -70,14 +70,15 @@ impl Ledger {
         record(&mut tx, id, "request.submitted", ask.actor.as_str(), body, at).await?;
         queue_run(&mut tx, &self.keys, request, None).await?;
         whole_plan::store(&mut tx, &self.keys, request, plan).await?;
-        match related {
-            Related::Replaces(old) if move_card(&mut tx, *old, id).await? => {}
-            Related::Replaces(_) | Related::Nothing | Related::Line(_) | Related::Budget(_) => {
-                create_card(&mut tx, request).await?
-            }
-            Related::Heals(incident) => wait_for_request(&mut tx, incident, request).await?,
+        match origin {
+            RequestOrigin::Renewal(old) if move_card(&mut tx, *old, id).await? => {}
+            RequestOrigin::Renewal(_)
+            | RequestOrigin::Other
+            | RequestOrigin::Command(_)
+            | RequestOrigin::Agent { .. } => create_card(&mut tx, request).await?,
+            RequestOrigin::Rule(incident) => wait_for_request(&mut tx, incident, request).await?,
         }
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Asked(id));
         if request.state == RequestState::Approved {
             self.wake(Wake::Run);
@@ -85,11 +86,11 @@ impl Ledger {
         Ok(Stored::New)
     }
 
-    /// Adds a vote while holding a lock on the request. `Request::vote` decides. If the vote
-    /// approves the request, queues its run as `start` says.
+    /// Adds a vote by `Request::vote`, while holding a lock on the request. If the vote approves
+    /// the request, queues its run. `start` says whether the run must wait.
     pub async fn vote(&self, id: RequestId, vote: &Vote, start: &Start) -> Result<Voted> {
-        let wrong = sql("vote");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("vote");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let Some(request) = lock_request(&mut tx, self, id).await? else {
             return Ok(Voted::Refused(Refusal::NoSuchRequest));
         };
@@ -117,7 +118,7 @@ impl Ledger {
                 (delayed.map_err(|refusal| corrupt("delay a request", refusal))?, Some(wait))
             }
             Start::After(_) => (request, None),
-            // With a planned start, the limits are checked at that time.
+            // If the request has a planned start, its limits are checked at that start, not now.
             Start::Below(_) if request.planned_wait(vote.at).is_some() => (request, None),
             Start::Below(limits) => match limit::reached(&mut tx, limits, &request).await? {
                 Some(reached) => return Ok(Voted::LimitReached(reached)),
@@ -140,7 +141,7 @@ impl Ledger {
             utc(vote.at),
             self.keys.sign("vote", &signed_vote(id, request.revision, vote))
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         write_state(&mut tx, &request).await?;
         let kind = match vote.verdict {
             Verdict::Approve => "vote.approved",
@@ -152,7 +153,7 @@ impl Ledger {
         });
         record(&mut tx, id, kind, vote.actor.as_str(), body, request.updated_at).await?;
         queue_run(&mut tx, &self.keys, &request, wait).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         Ok(Voted::Counted(request))
     }
@@ -166,8 +167,8 @@ impl Ledger {
         why: Option<&str>,
         now: Timestamp,
     ) -> Result<Decided> {
-        let wrong = sql("cancel a request");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("cancel a request");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let Some(request) = lock_request(&mut tx, self, id).await? else {
             return Ok(Decided::Refused(Refusal::NoSuchRequest));
         };
@@ -185,31 +186,32 @@ impl Ledger {
             request.note,
             utc(request.updated_at)
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         remove_from_queue(&mut tx, &request).await?;
         // Only a worker can end a run that has started.
         wake_paused(&mut tx, id).await?;
         let body = json!({"why": why, "state": request.state});
         record(&mut tx, id, "request.cancelled", by.as_str(), body, request.updated_at).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         Ok(Decided::Accepted(request))
     }
 
-    /// Cancels `waiting`, because the request `by` has made the same change. Writes nothing if
-    /// `waiting` has another plan by now, or no longer waits for votes.
-    pub async fn supersede(&self, waiting: &Request, by: RequestId, now: Timestamp) -> Result<()> {
-        let wrong = sql("cancel a request that is no longer needed");
-        let mut tx = self.begin().await.map_err(wrong)?;
+    /// Cancels the request `waiting`, which the request `by` has made unnecessary
+    /// ([`Request::supersede`]). Does nothing if its plan has changed or it no longer waits for
+    /// votes.
+    pub async fn supersede(&self, waiting: &Request, by: RequestId, how: &str, now: Timestamp) -> Result<()> {
+        let db_error = sql("cancel a request that is no longer needed");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let locked = lock_request(&mut tx, self, waiting.id).await?;
         let unchanged = locked.filter(|request| request.revision == waiting.revision);
-        let Some(request) = unchanged.and_then(|request| request.supersede(by, now).ok()) else {
+        let Some(request) = unchanged.and_then(|request| request.supersede(by, how, now).ok()) else {
             return Ok(());
         };
         write_state(&mut tx, &request).await?;
         let body = json!({"why": request.note, "superseded_by": by, "state": request.state});
         record(&mut tx, request.id, "request.cancelled", "petrel", body, request.updated_at).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         Ok(())
     }
@@ -217,8 +219,8 @@ impl Ledger {
     /// Expires up to `limit` requests whose time is over, and returns their number. Expired
     /// requests cannot run even if nobody calls this function (G2).
     pub async fn expire(&self, now: Timestamp, limit: u32) -> Result<u32> {
-        let wrong = sql("expire requests");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("expire requests");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let query = sqlx::query!(
             r#"/* request.expire */ select id, row_to_json(r)::text as "request!",
                  (select row_to_json(u)::text from run u where u.request = r.id and u.ended_at is null limit 1) as run
@@ -226,7 +228,7 @@ impl Ledger {
             utc(now),
             i64::from(limit)
         );
-        let rows = query.fetch_all(&mut *tx).await.map_err(wrong)?;
+        let rows = query.fetch_all(&mut *tx).await.map_err(db_error)?;
         if rows.is_empty() {
             return Ok(0);
         }
@@ -248,7 +250,7 @@ impl Ledger {
             record(&mut tx, request.id, "request.expired", "petrel", body, request.updated_at).await?;
             expired.push(request);
         }
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         expired.iter().for_each(|request| self.wake_for(request));
         Ok(expired.len() as u32)
     }
@@ -271,7 +273,7 @@ impl Ledger {
         }
         if request.cancel.is_some() && !request.state.is_final() {
             self.wake(Wake::Cancelled(request.id));
-            // The run may have been waiting without a worker.
+            // Wake a worker, because the cancelled run may be waiting without one.
             self.wake(Wake::Run);
         }
         // An incident may be waiting for this request.
@@ -315,20 +317,20 @@ pub enum Decided {
     Refused(Refusal),
 }
 
-/// Additional changes and checks for the transaction that stores a new request.
+/// Where a new request comes from. The origin decides its id, its card and further checks.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Related {
-    Nothing,
-    /// A typed command created the request. The request gets this id, which the command's trace
-    /// already has.
-    Line(RequestId),
-    /// An older request whose card shows the new request from now on. The older request stays open
-    /// until somebody cancels it.
-    Replaces(RequestId),
-    /// The incident that waits for the new request.
-    Heals(WaitingIncident),
-    /// The number of requests that this AI agent may make within an hour.
-    Budget(u32),
+pub enum RequestOrigin {
+    /// A typed command. The request gets this id, which the command's trace already has.
+    Command(RequestId),
+    /// A healing rule, whose incident waits for the request.
+    Rule(WaitingIncident),
+    /// An AI agent asks for a change. The request counts towards the agent's budget.
+    Agent { requests_per_hour: u32 },
+    /// A schedule makes the request to replace this older one, and takes over its card. The older
+    /// request stays open until it is cancelled.
+    Renewal(RequestId),
+    /// Any other origin, such as a schedule, a forecast, or the dry run of an AI agent.
+    Other,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -365,14 +367,14 @@ async fn move_card(tx: &mut PgConnection, old: RequestId, new: RequestId) -> Res
     Ok(moved.rows_affected() > 0)
 }
 
-/// Records in an incident that its request now exists. The card of the incident shows both. During
-/// an alert storm, an incident gets a card only with its first request.
+/// Records in an incident that its request now exists, and shows both on the incident's card.
+/// During an alert storm, this is when the incident first gets a card.
 async fn wait_for_request(
     tx: &mut PgConnection,
     incident: &WaitingIncident,
     request: &Request,
 ) -> Result<()> {
-    let wrong = sql("wait for a request");
+    let db_error = sql("wait for a request");
     let query = sqlx::query!(
         "update incident set request_state = $3, due_at = case when due_at > $4 then $5 else due_at end
          where id = $1 and request = $2 and ended_at is null",
@@ -382,7 +384,7 @@ async fn wait_for_request(
         utc(request.created_at),
         utc(incident.due_at)
     );
-    query.execute(&mut *tx).await.map_err(wrong)?;
+    query.execute(&mut *tx).await.map_err(db_error)?;
     let query = sqlx::query!(
         "/* incident.card */ with shared as (
              insert into card as c (id, incident, request) values ($1, $2, $3)
@@ -396,7 +398,7 @@ async fn wait_for_request(
         request.id.0,
         &incident.shown.iter().map(|place| place.0.clone()).collect::<Vec<_>>()
     );
-    query.execute(tx).await.map(drop).map_err(wrong)
+    query.execute(tx).await.map(drop).map_err(db_error)
 }
 
 /// Returns the number of votes on the current plan, and the votes as a JSON list.

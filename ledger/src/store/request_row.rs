@@ -5,7 +5,7 @@ use crate::store::rows::{read, without_nul};
 use crate::store::time::micros;
 use crate::{
     Actor, Ask, Decision, Keys, Ledger, NotADigest, NotAnActor, Person, Place, Request, RequestId,
-    RequestState, Result, Target,
+    RequestState, Result, RunFailure, Target,
 };
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,7 @@ pub(super) struct RequestRow {
     pub policy: String,
     pub state: String,
     pub note: Option<String>,
+    pub failure: Option<String>,
     pub expires_at: Option<Timestamp>,
     pub cancel: Option<String>,
     pub created_at: Timestamp,
@@ -56,9 +57,8 @@ pub(super) struct RequestRow {
     pub success_signature: Option<String>,
 }
 
-/// The column `decision`, which [`SignedPlan`] covers. It also holds `oidc_groups`. If the groups
-/// had their own signed column, the previous version of Petrel would consider the row forged during
-/// an upgrade.
+/// The content of the column `decision`, which [`SignedPlan`] covers. `oidc_groups` is stored here,
+/// because a new signed column would look forged to the previous version during an upgrade.
 #[derive(Serialize, Deserialize)]
 struct StoredDecision {
     #[serde(flatten)]
@@ -100,6 +100,7 @@ impl RequestRow {
             policy: request.policy.clone(),
             state: request.state.as_str().into(),
             note: request.note.clone(),
+            failure: request.failure.map(|failure| failure.as_str().into()),
             expires_at: request.expires_at,
             cancel: None,
             created_at: request.created_at,
@@ -123,7 +124,8 @@ impl RequestRow {
         serde_json::to_string(self).map_err(|error| corrupt("write a request", error))
     }
 
-    /// Converts the row to a request. Leaves out cancellation and success, which need signatures.
+    /// Converts the row to a request. Leaves out the cancellation and the success, because the
+    /// caller must check their signatures first.
     fn request(self) -> Result<Request> {
         let unreadable = |error: &dyn std::fmt::Display| corrupt("read a request", error);
         let StoredDecision { decision, oidc_groups } = read(self.decision.get())?;
@@ -151,6 +153,7 @@ impl RequestRow {
             not_before: self.not_before,
         };
         let state = RequestState::named(&self.state);
+        let failure = self.failure.as_deref().and_then(RunFailure::named);
         Ok(Request {
             id: RequestId(self.id),
             ask,
@@ -161,6 +164,7 @@ impl RequestRow {
             policy: self.policy,
             state: state.ok_or_else(|| unreadable(&self.state))?,
             note: self.note,
+            failure: failure.filter(|failure| Some(failure.state()) == state),
             expires_at: self.expires_at,
             cancel: None,
             has_succeeded: false,

@@ -27,8 +27,8 @@ pub struct RoomMessage {
     pub card: Option<Value>,
     /// The request or incident that the card shows.
     pub request: Option<RequestId>,
-    /// The queries that a reader must be allowed to run to see a typed message. For a card, this
-    /// list is part of the card. The interfaces define this JSON.
+    /// The permissions needed to see a typed message, as JSON that the interfaces define. Cards
+    /// store their permissions themselves.
     pub guard: Option<Value>,
     /// When the message was first shown.
     pub at: Timestamp,
@@ -50,8 +50,7 @@ struct MessageRow {
     edited_at: Option<DateTime<Utc>>,
     key: Option<String>,
     card_id: Option<Uuid>,
-    /// `None` for messages from before `migrations/0048_room_signature.sql`, which added
-    /// signatures.
+    /// The signature, or `None` for messages from before `migrations/0048_room_signature.sql`.
     signature: Option<String>,
 }
 
@@ -204,9 +203,10 @@ impl Ledger {
             only_for: delivery.only_for.as_ref().map(Actor::as_str),
             request: match delivery.subject {
                 CardSubject::Request(id) => Some(id.0),
-                // The buttons on the card of an incident contain the incident's id.
+                // Store the incident's id in place of a request id, because the buttons on the
+                // incident's card contain that id.
                 CardSubject::Incident(id) => Some(id.0),
-                CardSubject::Said(_) => None,
+                CardSubject::Fixed(_) => None,
             },
             card: &card,
         };

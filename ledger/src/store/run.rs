@@ -12,7 +12,7 @@ use crate::store::error::corrupt;
 use crate::store::time::{timestamp, utc};
 use crate::{
     Actor, ConcurrencyLimit, Decision, Ended, Fence, Ledger, LedgerError, LimitReached, Phase, Plan, Request,
-    RequestId, RequestState, Result, Shown, StepState, Wake, sql,
+    RequestId, RequestState, Result, Shown, StepState, UndoCause, Wake, sql,
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -51,8 +51,8 @@ impl Ledger {
         intent: &Value,
         now: Timestamp,
     ) -> Result<()> {
-        let wrong = sql("write a step's intent");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("write a step's intent");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let row = StepRow::intended(fence.run, phase, index, intent, now)?;
         let query = sqlx::query!(
@@ -68,17 +68,17 @@ impl Ledger {
             utc(row.intended_at),
             self.sign_step(&row)
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let body =
             json!({"run": fence.run, "token": fence.token, "phase": phase, "index": index, "intent": intent});
         record(&mut tx, request, "step.intended", &runner, body, now).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Request(request));
         Ok(())
     }
 
-    /// Stores that a step failed or was skipped before its change was sent. This is a single write:
-    /// after a crash between two writes, nobody would know whether the change was sent.
+    /// Records that a step failed or was skipped before its change was sent. Uses a single write,
+    /// so that a crash cannot leave the step looking as if it had been attempted.
     pub async fn end_untried_step(
         &self,
         fence: &Fence,
@@ -87,8 +87,8 @@ impl Ledger {
         outcome: &Value,
         now: Timestamp,
     ) -> Result<()> {
-        let wrong = sql("write that a step was not tried");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("write that a step was not tried");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let row = match self.step_row(&mut tx, fence.run, Phase::Act, index).await? {
             Some(row) => row,
@@ -109,7 +109,7 @@ impl Ledger {
             utc(now),
             self.sign_step(&row)
         );
-        let written = query.execute(&mut *tx).await.map_err(wrong)?;
+        let written = query.execute(&mut *tx).await.map_err(db_error)?;
         if written.rows_affected() > 0 {
             let kind = format!("step.{}", state.as_str());
             let body = json!({
@@ -117,7 +117,7 @@ impl Ledger {
             });
             record(&mut tx, request, &kind, &runner, body, now).await?;
         }
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Request(request));
         Ok(())
     }
@@ -132,12 +132,12 @@ impl Ledger {
         outcome: &Value,
         now: Timestamp,
     ) -> Result<()> {
-        let wrong = sql("write a step's outcome");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("write a step's outcome");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let row = match self.step_row(&mut tx, fence.run, phase, index).await? {
             Some(row) if row.state == StepState::Intended => row.ended(state, outcome, now)?,
-            // The worker repeats a call whose answer was lost.
+            // The result is already stored: the worker repeats a call whose answer was lost.
             Some(row) if row.state == state => return Ok(()),
             row => {
                 let was = row.map_or("not intended", |row| row.state.as_str());
@@ -157,19 +157,19 @@ impl Ledger {
             utc(now),
             self.sign_step(&row)
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let kind = format!("step.{}", state.as_str());
         let body = json!({"run": fence.run, "token": fence.token, "phase": phase, "index": index, "outcome": outcome});
         record(&mut tx, request, &kind, &runner, body, now).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Request(request));
         Ok(())
     }
 
     /// Starts verification and returns its deadline. A repeated call returns the stored deadline.
     pub async fn begin_verify(&self, fence: &Fence, until: Timestamp, now: Timestamp) -> Result<Timestamp> {
-        let wrong = sql("begin to verify");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("begin to verify");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let Locked::Held { run, request, runner } = lock_run_and_request(&mut tx, self, fence).await? else {
             return Err(LedgerError::Fenced(fence.run));
         };
@@ -183,33 +183,40 @@ impl Ledger {
             run.id.0,
             utc(until)
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         write_state(&mut tx, &request).await?;
         let body = json!({"run": run.id, "until": until});
         record(&mut tx, request.id, "run.verifying", &runner, body, now).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         Ok(until)
     }
 
     /// Starts undoing the run because verification or a step has failed. The request keeps its
     /// state.
-    pub async fn begin_undo(&self, fence: &Fence, because: &str, now: Timestamp) -> Result<()> {
-        let wrong = sql("begin to undo");
-        let mut tx = self.begin().await.map_err(wrong)?;
+    pub async fn begin_undo(
+        &self,
+        fence: &Fence,
+        cause: UndoCause,
+        because: &str,
+        now: Timestamp,
+    ) -> Result<()> {
+        let db_error = sql("begin to undo");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let query = sqlx::query!(
-            "/* run.undo */ update run set phase = 'undo', undo_because = $2, progress = null
+            "/* run.undo */ update run set phase = 'undo', undo_because = $2, undo_cause = $3, progress = null
              where id = $1 and phase <> 'undo'",
             fence.run.0,
-            because
+            because,
+            cause.as_str()
         );
-        let begun = query.execute(&mut *tx).await.map_err(wrong)?;
+        let begun = query.execute(&mut *tx).await.map_err(db_error)?;
         if begun.rows_affected() > 0 {
             let body = json!({"run": fence.run, "because": because});
             record(&mut tx, request, "run.undoing", &runner, body, now).await?;
         }
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Request(request));
         Ok(())
     }
@@ -244,8 +251,8 @@ impl Ledger {
         limits: &[ConcurrencyLimit],
         now: Timestamp,
     ) -> Result<Replanned> {
-        let wrong = sql("store a new plan");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("store a new plan");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let (run, was, runner) = match lock_run_and_request(&mut tx, self, fence).await? {
             Locked::Held { run, request, runner } => (run, request, runner),
             Locked::Ended(request) => return Ok(Replanned::Stored(request)),
@@ -266,7 +273,7 @@ impl Ledger {
             run.id.0,
             utc(now)
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let query = sqlx::query!(
             "/* run.replan */ update request r
              set revision = new.revision, plan = new.plan, digest = new.digest, decision = new.decision, policy = new.policy,
@@ -275,33 +282,33 @@ impl Ledger {
              from json_populate_record(null::request, $1::text::json) new where r.id = new.id",
             RequestRow::new(&request, &self.keys)?.json()?
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let body = json!({
             "run": run.id, "revision": request.revision, "was": old_digest, "digest": request.digest,
             "summary": plan.summary, "decision": decision, "policy": policy, "state": request.state,
         });
         record(&mut tx, request.id, "request.replanned", &runner, body, now).await?;
         if needed_votes && request.state == RequestState::Refused {
-            // Tell the approvers about the refusal. The trigger that writes notices does not know
-            // that they had approved the earlier plan.
+            // Tell the people who approved the earlier plan that the new plan is refused. The
+            // trigger that writes notices does not cover this case.
             let query = sqlx::query!(
                 "/* run.refused */ insert into notice (request, revision, kind) values ($1, $2, 'result') on conflict do nothing",
                 request.id.0,
                 request.revision as i32
             );
-            query.execute(&mut *tx).await.map_err(wrong)?;
+            query.execute(&mut *tx).await.map_err(db_error)?;
         }
         queue_run(&mut tx, &self.keys, &request, None).await?;
         whole_plan::store(&mut tx, &self.keys, &request, plan).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         Ok(Replanned::Stored(request))
     }
 
     /// Ends the run, and releases its lease and its target.
     pub async fn end_run(&self, fence: &Fence, ended: &Ended, now: Timestamp) -> Result<Request> {
-        let wrong = sql("end a run");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("end a run");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let (run, request, runner) = match lock_run_and_request(&mut tx, self, fence).await? {
             Locked::Held { run, request, runner } => (run, request, runner),
             Locked::Ended(request) => return Ok(request),
@@ -315,7 +322,7 @@ impl Ledger {
             run.id.0,
             utc(now)
         );
-        let target_is_awaited = query.fetch_one(&mut *tx).await.map_err(wrong)?;
+        let target_is_awaited = query.fetch_one(&mut *tx).await.map_err(db_error)?;
         if request.has_succeeded {
             let signature = self.keys.sign("success", &request.id);
             let query = sqlx::query!(
@@ -323,13 +330,13 @@ impl Ledger {
                 request.id.0,
                 signature
             );
-            query.execute(&mut *tx).await.map_err(wrong)?;
+            query.execute(&mut *tx).await.map_err(db_error)?;
         }
         write_state(&mut tx, &request).await?;
         let body =
             json!({"run": run.id, "attempt": run.attempt, "state": request.state, "note": request.note});
         record(&mut tx, request.id, "run.ended", &runner, body, now).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         if target_is_awaited {
             self.wake(Wake::Run);
@@ -340,17 +347,17 @@ impl Ledger {
     /// Releases a run when the process shuts down, so that another replica can continue
     /// immediately.
     pub async fn release_run(&self, fence: &Fence) -> Result<()> {
-        let wrong = sql("release a run");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("release a run");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let query = sqlx::query!(
             "/* run.release */ update run set worker = null, lease_until = null, progress = null where id = $1",
             fence.run.0
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let body = json!({"run": fence.run});
         record(&mut tx, request, "run.released", &runner, body, Timestamp::now()).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Request(request));
         self.wake(Wake::Run);
         Ok(())

@@ -110,18 +110,18 @@ pub(crate) fn schema_hash() -> String {
 }
 
 pub(crate) async fn check(pool: &PgPool) -> Result<()> {
-    let wrong = sql("read the schema's version");
+    let db_error = sql("read the schema's version");
     let query = sqlx::query_scalar("select to_regclass('_sqlx_migrations') is not null");
-    let there: bool = query.fetch_one(pool).await.map_err(wrong)?;
+    let there: bool = query.fetch_one(pool).await.map_err(db_error)?;
     let applied: Vec<i64> = match there {
         true => sqlx::query_scalar("select version from _sqlx_migrations where success order by version")
             .fetch_all(pool)
             .await
-            .map_err(wrong)?,
+            .map_err(db_error)?,
         false => Vec::new(),
     };
-    // After merging two branches, an earlier migration can be missing although a later one was
-    // applied.
+    // Check every migration, not only the newest. After two Git branches are merged, an earlier
+    // migration can be missing although a later one was applied.
     let complete = MIGRATIONS.iter().take_while(|migration| applied.contains(&migration.version)).count();
     let found = match applied.last() {
         Some(newest) if complete == MIGRATIONS.iter().count() => *newest,
@@ -131,20 +131,20 @@ pub(crate) async fn check(pool: &PgPool) -> Result<()> {
 }
 
 pub(crate) async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
-    let wrong = sql("migrate the database");
-    let mut owner = PgConnection::connect(owner_url).await.map_err(wrong)?;
+    let db_error = sql("migrate the database");
+    let mut owner = PgConnection::connect(owner_url).await.map_err(db_error)?;
     // Only one process migrates at a time. The lock is released when the connection closes.
     let query = sqlx::query("select pg_advisory_lock(hashtext('petrel.migrate'))");
-    query.execute(&mut owner).await.map_err(wrong)?;
+    query.execute(&mut owner).await.map_err(db_error)?;
     // A migration that waits for a table lock, such as that of a backup, blocks all later
     // statements. Use a short timeout and try again.
-    owner.execute("set lock_timeout = '1s'").await.map_err(wrong)?;
+    owner.execute("set lock_timeout = '1s'").await.map_err(db_error)?;
     let give_up = Instant::now() + PATIENCE;
     while let Err(error) = MIGRATIONS.run(&mut owner).await {
         let error = match error {
             MigrateError::VersionMissing(found) => LedgerError::Schema { found, needed: needed() },
-            MigrateError::Execute(source) | MigrateError::ExecuteMigration(source, _) => wrong(source),
-            other => wrong(sqlx::Error::Migrate(Box::new(other))),
+            MigrateError::Execute(source) | MigrateError::ExecuteMigration(source, _) => db_error(source),
+            other => db_error(sqlx::Error::Migrate(Box::new(other))),
         };
         if !error.is_lock_timeout() || Instant::now() > give_up {
             return Err(error);
@@ -161,6 +161,6 @@ pub(crate) async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
             &format!("revoke all on {object} from {role}, public; grant {rights} on {object} to {role};");
     }
     grants += "commit";
-    owner.execute(AssertSqlSafe(grants)).await.map_err(wrong)?;
-    owner.close().await.map_err(wrong)
+    owner.execute(AssertSqlSafe(grants)).await.map_err(db_error)?;
+    owner.close().await.map_err(db_error)
 }

@@ -128,12 +128,10 @@ impl Ledger {
         query.execute(&self.pool).await.map(drop).map_err(sql("end a session"))
     }
 
-    /// Whether the session's row is gone, or the person has signed out since the session began.
-    /// `expires` is its stored expiry time.
+    /// Whether a session has ended: its row is gone, or the person has signed out since it began.
     ///
-    /// A terminal session has exactly the same expiry time as the browser session that signed it
-    /// in. The shared time links them: the terminal session ends with the browser session, even if
-    /// the terminal session was stored after the sign-out.
+    /// A terminal session ends with the browser session that signed it in, even if it was stored
+    /// after the sign-out. The two are matched by their identical expiry time `expires`.
     pub async fn is_ended(&self, id: &str, actor: &Actor, expires: Timestamp) -> Result<bool> {
         let query = sqlx::query_scalar!(
             r#"select not exists (select from session where id = $1)

@@ -48,8 +48,8 @@ impl Ledger {
         }
     }
 
-    /// Returns the rows that this process ignored, with the reasons: at most 1,000. Their signature
-    /// was invalid, or they could not be read.
+    /// Returns up to 1,000 rows that this process ignored as forged or unreadable, each with the
+    /// reason.
     pub(super) fn ignored(&self) -> BTreeMap<String, String> {
         self.ignored.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

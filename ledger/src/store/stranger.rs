@@ -11,8 +11,9 @@ use std::time::Instant;
 const PER_MINUTE: u32 = 10;
 
 impl Ledger {
-    /// Counts a refusal. `address` is empty if the platform has authenticated the identity. After
-    /// 1,000 identities within an hour, all others count as one.
+    /// Counts a refused message of an unknown identity. `address` is empty if the platform has
+    /// authenticated the identity. After 1,000 identities within an hour, all further identities
+    /// share one counter.
     pub async fn refused_stranger(
         &self,
         kind: &str,

@@ -31,7 +31,7 @@ mod tests {
         let open = "select count(*) from pg_locks l join pg_stat_activity a using (pid)
             where locktype = 'virtualxid' and datname = current_database() and usename = 'petrel'";
         for polls in 1..10 {
-            // Let the pool have a free connection, so that `BEGIN` is sent at once.
+            // Make sure that the pool has a free connection, so that `BEGIN` is sent at once.
             ledger.head().await.unwrap();
             let idle = async || ledger.pool.num_idle() == ledger.pool.size() as usize;
             testing::eventually("idle connections", idle).await;

@@ -17,10 +17,11 @@ use std::sync::Arc;
 use walk::{Claimed, Walk};
 
 impl Ledger {
-    /// Verifies the hash chain. Then checks the signatures of the rows that store people's
-    /// decisions, and of the rows that limit healing. Calls `progress(done, total)` regularly.
-    /// `trusted` are public keys for checkpoints in hex, newest first. If empty, uses the key in
-    /// each checkpoint.
+    /// Verifies the hash chain, then the signatures of people's decisions and of healing limits.
+    /// Calls `progress(done, total)` regularly.
+    ///
+    /// `trusted` lists the public keys for checkpoints in hex, newest first. If the list is empty,
+    /// each checkpoint is checked with its own key.
     pub async fn verify(
         &self,
         checkpoints: &[Checkpoint],

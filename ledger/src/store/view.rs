@@ -18,7 +18,7 @@ pub(super) const PAGES: usize = 20;
 /// Selects requests. Each field narrows the selection.
 #[derive(Clone, Debug, Default)]
 pub struct RequestFilter {
-    /// `None` selects any id.
+    /// The ids to select, or `None` for any id.
     pub ids: Option<Vec<RequestId>>,
     /// An empty list selects any state.
     pub states: Vec<RequestState>,
@@ -256,8 +256,9 @@ impl Ledger {
     /// Returns requests that ended after a time and may need a follow-up, oldest first. These are
     /// approvals for pipelines, and changes of Helm releases.
     pub async fn ended_since(&self, since: Timestamp) -> Result<Vec<Request>> {
-        // Search only requests of the last 40 days before `since`. A request waits at most 31 days
-        // for its planned start, and some more days during a freeze.
+        // Skip requests that were created more than 40 days before `since`. They have ended
+        // earlier, because a request waits at most 31 days for its planned start, plus some days
+        // for a freeze.
         let query = sqlx::query_scalar!(
             r#"/* request.ended */ select row_to_json(r)::text as "request!" from request r
                where action in ('external', 'helm-install', 'helm-upgrade')
@@ -270,8 +271,8 @@ impl Ledger {
         Ok(rows.iter().filter_map(|row| self.request(row)).collect())
     }
 
-    /// Counts requests for the caps of the policy. Dry runs do not count, nor do requests from the
-    /// future, which are forged and would count for ever.
+    /// Counts requests for the caps of the policy. Ignores dry runs. Also ignores forged requests
+    /// with a future time, which would count for ever.
     pub async fn activity(
         &self,
         person: &Person,
@@ -280,8 +281,8 @@ impl Ledger {
         counted: Counted,
         now: Timestamp,
     ) -> Result<Activity> {
-        // Unwanted counts get limit 0 or a false condition, so that PostgreSQL skips them. Counting
-        // can stop at 10,000, because no cap is higher.
+        // Make PostgreSQL skip the counts that the caller does not need, with limit 0 or a false
+        // condition. Stop the other counts at 10,000, because no cap is higher.
         let most = |wanted: bool| if wanted { 10_000 } else { 0 };
         let query = sqlx::query!(
             r#"select

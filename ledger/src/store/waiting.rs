@@ -27,8 +27,8 @@ pub enum Start {
 }
 
 impl Ledger {
-    /// Lists approved requests that must wait before they start, with their runs, oldest first.
-    /// With `due`, only those whose wait ends by then or at an unknown time. Returns at most 1,000.
+    /// Lists up to 1,000 approved requests that wait to start, with their runs, oldest first. If
+    /// `due` is set, omits requests that are known to wait beyond that time.
     pub async fn waiting(&self, due: Option<Timestamp>) -> Result<Vec<(Request, Run)>> {
         let query = sqlx::query!(
             r#"select row_to_json(r)::text as "request!", row_to_json(u)::text as "run!"
@@ -49,35 +49,37 @@ impl Ledger {
         Ok(waiting)
     }
 
-    /// Releases a waiting run, or stores why it must still wait. If a limit is reached, returns
-    /// this limit and writes nothing.
+    /// Lets a waiting run start, or stores why it must still wait. If a concurrency limit prevents
+    /// the start, returns that limit and writes nothing.
     pub async fn reconsider(
         &self,
         id: RequestId,
         start: &Start,
         now: Timestamp,
     ) -> Result<Option<LimitReached>> {
-        let wrong = sql("release waiting runs");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("release waiting runs");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let Some(request) = lock_request(&mut tx, self, id).await? else { return Ok(None) };
         let query = sqlx::query!(
             "select id, start_by, approval from run
              where request = $1 and ended_at is null and waits_for is not null and started_at is null",
             id.0
         );
-        let run = query.fetch_optional(&mut *tx).await.map_err(wrong)?;
+        let run = query.fetch_optional(&mut *tx).await.map_err(db_error)?;
         // Another replica released the run, or somebody cancelled the request.
         let Some(row) = run else { return Ok(None) };
-        // This function signs a new approval, so the old one must be real (G10).
+        // Check the signature of the old approval, because this function replaces it with a newly
+        // signed one (G10).
         let (run, start_by) = (row.id, row.start_by.map_or(Timestamp::MIN, timestamp));
         let approval = SignedApproval::new(&request, RunId(run), start_by);
         if !self.is_signed("approval", format_args!("of request {id}"), &approval, &row.approval)
             || request.expires_at != Some(start_by)
         {
-            // Another replica may have a newer key file.
+            // Treat the approval as forged only if this replica has the key that signed it. A
+            // replica with a newer key file may be able to verify it.
             if self.keys.has_key_of(&row.approval) {
                 end_forged(&mut tx, id, FORGED, now).await?;
-                tx.commit().await.map_err(wrong)?;
+                tx.commit().await.map_err(db_error)?;
                 self.wake(Wake::Request(id));
             }
             return Ok(None);
@@ -100,10 +102,10 @@ impl Ledger {
             request.expires_at.map(utc),
             self.sign_approval(&request, RunId(run))
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let body = json!({"revision": request.revision, "waits_for": wait.map(|wait| &wait.until), "expires_at": request.expires_at});
         record(&mut tx, id, kind, "petrel", body, now).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         Ok(None)
     }
@@ -111,8 +113,8 @@ impl Ledger {
     /// Releases a claimed run that has not changed anything yet and must wait. If somebody has
     /// cancelled the request, returns that person and writes nothing.
     pub async fn postpone_run(&self, fence: &Fence, wait: &Wait, now: Timestamp) -> Result<Option<Actor>> {
-        let wrong = sql("postpone a run");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("postpone a run");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let Locked::Held { run, request, runner } = lock_run_and_request(&mut tx, self, fence).await? else {
             return Err(LedgerError::Fenced(fence.run));
         };
@@ -134,10 +136,10 @@ impl Ledger {
             request.expires_at.map(utc),
             self.sign_approval(&request, run.id)
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let body = json!({"run": run.id, "waits_for": wait.until, "expires_at": request.expires_at});
         record(&mut tx, request.id, "run.postponed", &runner, body, now).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         Ok(None)
     }

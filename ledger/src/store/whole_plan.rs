@@ -49,8 +49,8 @@ impl Ledger {
         query.fetch_all(&self.pool).await.map_err(sql("look for missing keys"))
     }
 
-    /// Lists requests whose run waits for a worker, and whose key this process lacks. Each request
-    /// comes with its target. The target may be forged, because no signature is checked.
+    /// Lists the requests, with their targets, whose queued run needs a key that this process
+    /// lacks. Checks no signatures, so a target may be forged.
     pub async fn stranded_runs(&self) -> Result<HashMap<RequestId, String>> {
         let query = sqlx::query!(
             "select u.request, u.target from run u join encrypted_plan p on p.request = u.request and p.revision = u.revision
@@ -64,8 +64,7 @@ impl Ledger {
 
     /// Ends a run for which no replica has the key. Otherwise it would block its target for ever.
     pub async fn end_stranded(&self, id: RequestId, now: Timestamp) -> Result<()> {
-        let because =
-            "No replica has the key of this request. Petrel undoes nothing. Check the target by hand.";
+        let because = "No replica has the key to decrypt this request's plan. Petrel undoes nothing. Check the target by hand.";
         self.end_forged(id, because, now).await.map(drop)
     }
 }

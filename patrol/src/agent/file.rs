@@ -56,7 +56,8 @@ pub fn parts(newest: &Path, framing: Framing) -> io::Result<Vec<LogPart>> {
             .is_some_and(|other| other.as_encoded_bytes().starts_with(name.as_encoded_bytes())),
     });
     let is_readable = |path: &&PathBuf| {
-        // A compressed copy may be incomplete while the original file exists.
+        // Skip a compressed copy while the original file exists, because the copy may be
+        // incomplete.
         let is_complete =
             || path.extension().is_some_and(|end| end == "gz") && !path.with_extension("").exists();
         !is_compressed(path) || is_complete()
@@ -66,8 +67,9 @@ pub fn parts(newest: &Path, framing: Framing) -> io::Result<Vec<LogPart>> {
     parts.sort_by_cached_key(|part| {
         let is_newest = part.path == newest;
         match framing {
-            // Example: `0.log.20260131-120000.gz`, `0.log`, `1.log`.
-            // Sort these files by name, because a file can be compressed long after its last line.
+            // Sort container logs by name: `0.log.20260131-120000.gz`, `0.log`, `1.log`.
+            // Modification times would mislead, because a file can be compressed long after its
+            // last line.
             Framing::Container => {
                 let name = part.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
                 let start = name.split('.').next().and_then(|start| start.parse::<u32>().ok());

@@ -103,7 +103,7 @@ fn talk(
         };
         let mut signals = [SignalKind::terminate(), SignalKind::interrupt()].map(signal);
         let [Ok(terminate), Ok(interrupt)] = &mut signals else {
-            return Err("cannot listen to signals".into());
+            return Err("cannot install handlers for SIGTERM and SIGINT".into());
         };
         let stop = async {
             tokio::select! {

@@ -5,7 +5,7 @@ use crate::report::RuleSet;
 use std::path::PathBuf;
 
 pub enum RuleOrigin {
-    /// The agent asks Petrel for rules, at the address for reports.
+    /// The agent asks Petrel for rules, at the same address to which it sends reports.
     Petrel,
     /// A function that returns rules if they have changed. The function reports its own errors.
     Own(Box<dyn FnMut() -> Option<RuleSet> + Send>),

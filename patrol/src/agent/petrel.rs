@@ -88,8 +88,8 @@ pub async fn rules(http: &Client, from: &Address, shared: &Shared) {
     }
 }
 
-/// Sends a request and returns the body of the response.
-/// Fails with the reason, and with the status if Petrel responded.
+/// Sends a request to Petrel and returns the body of the response. An error contains the reason,
+/// and the HTTP status if there was a response.
 async fn answer(call: RequestBuilder, at: &Address) -> Result<Vec<u8>, (Option<StatusCode>, String)> {
     let failed = |error: reqwest::Error| (None, describe(&error));
     let answer = call.bearer_auth(&at.token).send().await.map_err(failed)?;

@@ -41,7 +41,7 @@ pub struct Pipe {
 
 enum PipeSource {
     Input,
-    /// `cursor` identifies the last journald entry that was read.
+    /// Follows journald. `cursor` identifies the last entry that was read.
     Journal {
         journalctl: Child,
         cursor: String,
@@ -146,7 +146,8 @@ impl Pipe {
                     engine.read(log, ReadChunk { bytes, framing, file: 0, offset, next, now }, out);
                     *cursor = entry.cursor;
                 }
-                // The rest of a skipped entry is not valid JSON, so it is skipped as well.
+                // Drop an entry that is too long. Its remainder arrives later, and is skipped as
+                // invalid JSON.
                 if self.rest.len() - done > LONGEST_ENTRY {
                     tracing::warn!("skipped a journald entry that is longer than 1 MiB");
                     done = self.rest.len();

@@ -135,7 +135,8 @@ fn source(pod: PodMeta) -> (String, LogSource) {
     let mut source = LogSource::new();
     let release = RELEASE.iter().find_map(|label| pod.labels.get(*label)).cloned();
     if let Some(owner) = pod.owner_references.into_iter().next() {
-        // The name of a Deployment's ReplicaSet ends with the release.
+        // A ReplicaSet is named after its Deployment, followed by the release
+        // (`pod-template-hash`).
         let deployment =
             release.as_ref().and_then(|release| owner.name.strip_suffix(release)?.strip_suffix('-'));
         let (kind, name) = match deployment {

@@ -47,7 +47,7 @@ pub struct Positions {
     /// compaction.
     size: u64,
     shortest: u64,
-    /// A hash of the stored memory of each log. Logs with an empty memory are left out.
+    /// A hash of each log's stored rule state (`memory`). Logs with an empty state have no entry.
     memories: HashMap<String, u64>,
 }
 

@@ -153,7 +153,8 @@ impl Reader {
             let is_due = last_report.elapsed() >= SEARCH_INTERVAL || !self.report.findings.is_empty();
             if is_due {
                 while !self.store() && !self.shared.stop.load(Ordering::Relaxed) {
-                    // Petrel is not reachable, and there is no space for more findings.
+                    // Wait until the report can be stored. The spool fills up while Petrel is
+                    // unreachable.
                     std::thread::sleep(SEARCH_INTERVAL);
                 }
                 last_report = Instant::now();
@@ -393,7 +394,7 @@ impl Reader {
             stored = self.positions.rewrite(&mut all.chain(self.known.values().cloned()));
         }
         if let Err(error) = stored {
-            tracing::error!(%error, "cannot store positions; after a restart, some lines are read again");
+            tracing::error!(%error, "cannot store how far the logs were read; after a restart, the agent reads some lines again");
         }
         true
     }
@@ -404,7 +405,7 @@ fn save_rules(state: &Path, rules: &RuleSet) {
     let (new, path) = (state.join("rules.new"), state.join(RULES));
     let text = serde_json::to_vec(rules).unwrap_or_default();
     if let Err(error) = fs::write(&new, text).and_then(|()| fs::rename(&new, path)) {
-        tracing::warn!(%error, "cannot store the rules");
+        tracing::warn!(%error, "cannot store the log rules on disk; after a restart, the agent may use older rules until it reaches Petrel");
     }
 }
 

@@ -44,8 +44,8 @@ pub struct Tail {
     file: u64,
     /// The engine has processed all bytes before this offset.
     offset: u64,
-    /// The beginning of the file that is being read.
-    /// At offset 0 this is still the beginning of the previous file.
+    /// Identifies the first bytes of the file that is being read. While `offset` is 0, this field
+    /// still describes the previous file.
     beginning: Beginning,
     open: Option<FileContent>,
     /// The id of the copy that is read instead, if the file was compressed or truncated.
@@ -114,8 +114,8 @@ impl Tail {
             return Ok(false);
         }
         self.open(is_newest)?;
-        // Look for the next file before reading: if the program already writes to that file, the
-        // current file is complete.
+        // Look for the next file first, then read the current one. If the program already writes to
+        // the next file, this read gets the last lines of the current one.
         let following = if is_newest { None } else { self.following() };
         let Some(content) = &mut self.open else { return Ok(self.advance(following)) };
         self.has_failed = false;
@@ -125,8 +125,8 @@ impl Tail {
         let is_truncated = |metadata: &Metadata| {
             metadata.len() < self.offset || self.offset > 0 && !content.begins_with(&self.beginning)
         };
-        // Do not check a copy for truncation. It can be shorter than `offset`, because the program
-        // may have written more lines after the copy was made.
+        // Check only the original file for truncation. logrotate's copy can be shorter than
+        // `offset`, because the program may have written more lines after the copy was made.
         if self.copy.is_none() && metadata.as_ref().is_some_and(is_truncated) {
             return self.truncated().map(|()| true);
         }
@@ -295,7 +295,8 @@ impl Tail {
             Some(current) => current + 1,
             None => parts.iter().position(|part| part.modified >= self.modified)?,
         };
-        // logrotate creates the new file before it tells the program to use it.
+        // An empty new file may not be in use yet: logrotate creates it before it tells the program
+        // to switch.
         let is_recent = |part: &LogPart| part.modified.elapsed().is_ok_and(|age| age < REOPEN);
         let may_grow = current.is_some_and(|current| is_recent(&parts[current]));
         let is_used = |next: &LogPart| next.size > 0 || next.path != self.path || !may_grow;
@@ -316,6 +317,10 @@ impl Tail {
 /// Logs a warning if a file was deleted before it was read to its end.
 pub fn report_unread(log: &str, size: u64, offset: u64) {
     if size > offset {
-        tracing::warn!(log, unread = size - offset, "bytes of the log were deleted before they were read");
+        tracing::warn!(
+            log,
+            unread = size - offset,
+            "a log file was deleted before the agent had read all of it"
+        );
     }
 }

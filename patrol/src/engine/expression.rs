@@ -24,8 +24,8 @@ pub struct Expression {
 
 #[derive(Debug)]
 enum CompiledRegex {
-    /// For expressions that require a literal text, and so are rarely tried.
-    /// This engine is slow, but needs only 2 KB. All expressions share its cache.
+    /// A slow regex engine that needs only 2 KB, with a cache that all expressions share. It is for
+    /// expressions that are rarely tried, because they require a literal text.
     Rare(PikeVM),
     /// For expressions that are tried for every record.
     Often(Regex),
@@ -43,7 +43,11 @@ impl Expression {
         let compile = || {
             let report = |why: &String| {
                 let expression = &self.text;
-                tracing::error!(why, expression, "cannot use an expression; its rules find nothing")
+                tracing::error!(
+                    why,
+                    expression,
+                    "cannot compile a regular expression; log rules that use it match nothing"
+                )
             };
             compile(&self.text).inspect_err(report).ok()
         };
@@ -97,7 +101,8 @@ fn build<T>(pattern: &str, build: impl Fn(syntax::Config) -> Result<T, String>) 
     let has_letters =
         !pattern.is_ascii() || [r"\w", r"\W", r"\p", r"\P"].iter().any(|class| pattern.contains(class));
     let build = |unicode| build(syntax::Config::new().unicode(unicode).utf8(false).nest_limit(52));
-    // Some expressions need Unicode even without such a class, for example `\x{f6}`.
+    // If compiling fails, try again in Unicode mode. Some ASCII patterns need it, for example
+    // `\x{f6}`.
     build(has_letters).or_else(|_| build(true))
 }
 

@@ -62,7 +62,7 @@ fn letter(class: &Class) -> Option<u8> {
     let letters: Vec<u8> = match class {
         Class::Unicode(class) => {
             let ranges = class.ranges();
-            // Case-insensitive `s` and `k` also match a third letter outside of ASCII.
+            // Reject classes with non-ASCII letters. Even `(?i)s` and `(?i)k` match such a letter.
             let ascii = ranges.iter().filter(|range| range.start().is_ascii());
             let single = ascii.map(|range| (range.start() == range.end()).then_some(range.start() as u8));
             let others = ranges.iter().filter(|range| !range.start().is_ascii()).count();

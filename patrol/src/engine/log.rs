@@ -13,6 +13,7 @@ use crate::{
     rule::{LogSource, Rule, When},
 };
 use jiff::{SignedDuration, Timestamp};
+use memchr::memmem;
 use regex_automata::{PatternID, nfa::thompson::pikevm::Cache, util::captures::Captures};
 use std::{
     borrow::Cow,
@@ -50,7 +51,7 @@ pub struct Log {
     reads: Set,
     groups: Groups,
     seen: Vec<PatternCount>,
-    /// The last counted records, each with the key of its count.
+    /// The last records that matched a rule, each with the key under which it was counted.
     samples: VecDeque<(String, String)>,
     /// Whether the warning about too many counts has been logged.
     has_forgotten: bool,
@@ -61,11 +62,11 @@ struct PatternCount {
     count: u64,
     first: Timestamp,
     level: Level,
-    /// The next record with this pattern can cause a finding.
+    /// Whether the next record with this pattern can cause a finding.
     is_watched: bool,
     /// The key of the finding about this pattern.
     reported: Option<String>,
-    /// [`Log::patterns`] has not returned this pattern yet.
+    /// Whether [`Log::patterns`] has not returned this pattern yet.
     is_new: bool,
 }
 
@@ -93,6 +94,18 @@ fn mask(hide: fn(&str) -> String, text: &[u8], longest: usize) -> String {
     let mut text = personal(&hide(&String::from_utf8_lossy(&text[..end]))).into_owned();
     text.truncate(text.floor_char_boundary(longest));
     text
+}
+
+/// Masks a named group or a field. Often only the text around a value shows that it is a secret, as
+/// in `token=abc`. `sources` are the texts that the value can come from.
+fn mask_field(hide: fn(&str) -> String, name: &str, value: &[u8], sources: [&[u8]; 2]) -> String {
+    let text = String::from_utf8_lossy(value);
+    // No source contains a value that was decoded from escape sequences.
+    let around = match sources.into_iter().find(|source| memmem::find(source, value).is_some()) {
+        Some(source) => String::from_utf8_lossy(source),
+        None => Cow::Owned(format!("{name}=\"{text}\"")),
+    };
+    if hide(&around).contains(&hide(&text)) { mask(hide, value, MAX_VALUE_BYTES) } else { "(hidden)".into() }
 }
 
 impl Log {
@@ -191,14 +204,22 @@ impl Log {
         match &rule.rule.report {
             When::Missing(lasting) => self.arrived(&rule.rule, signed(*lasting), written, context),
             When::Seen { count, within, per } => {
-                let per = per
-                    .iter()
-                    .map(|name| (name.clone(), mask(context.hide, &field(name), MAX_VALUE_BYTES)))
-                    .collect();
+                let hide = context.hide;
+                let masked = |name: &str| {
+                    (name.to_string(), mask_field(hide, name, &field(name), [record.text, text]))
+                };
+                let alone = |name: &String| (name.clone(), mask(hide, &field(name), MAX_VALUE_BYTES));
+                let values: BTreeMap<String, String> = per.iter().map(alone).collect();
+                // Masking the whole record is slow. Skip it for values that already have a counter,
+                // because they were checked when the counter was created.
+                let per = match self.memory.counts.contains_key(&key(&rule.rule.name, &values)) {
+                    true => values,
+                    false => per.iter().map(|name| masked(name)).collect(),
+                };
                 let labels = || {
                     let groups = groups.iter().map(Captures::group_info);
                     let names = groups.flat_map(|groups| groups.pattern_names(PatternID::ZERO).flatten());
-                    names.map(|name| (name.to_string(), field(name).into_owned())).collect()
+                    names.map(masked).collect()
                 };
                 let need = (*count as usize, signed(*within));
                 self.count(&rule.rule, need, per, labels, &id, record.text, written, context);
@@ -212,7 +233,7 @@ impl Log {
         rule: &Rule,
         (need, within): (usize, SignedDuration),
         per: BTreeMap<String, String>,
-        labels: impl Fn() -> BTreeMap<String, Vec<u8>>,
+        labels: impl Fn() -> BTreeMap<String, String>,
         id: &str,
         text: &[u8],
         written: Timestamp,
@@ -260,10 +281,7 @@ impl Log {
         };
         let finding = Finding {
             per: count.per.clone(),
-            labels: labels()
-                .into_iter()
-                .map(|(name, value)| (name, mask(context.hide, &value, MAX_VALUE_BYTES)))
-                .collect(),
+            labels: labels(),
             summary,
             lines: lines.map(|(_, line)| mask(context.hide, line.as_bytes(), MAX_LINE_BYTES)).collect(),
             ..open.finding(&rule.name, rule.severity, &self.source)
@@ -280,7 +298,8 @@ impl Log {
         written: Timestamp,
         context: &mut RecordContext<'_>,
     ) {
-        // Check the gap before this record too, because the log may have been read late.
+        // Report if no record arrived for too long before this one. The periodic check misses such
+        // a gap when the log is read late.
         self.miss(rule, lasting, written, context.out);
         let Some(missing) = self.memory.missing.get_mut(&rule.name) else { return };
         missing.last = missing.last.max(written);
@@ -323,7 +342,7 @@ impl Log {
                 self.miss(&rule.rule, signed(lasting), now, out);
             }
         }
-        // The rules of these findings were removed.
+        // End the findings of rules that were removed.
         for (name, Missing { severity, open, .. }) in before {
             out.extend(open.map(|open| open.end(&name, severity, &self.source, now)));
         }
@@ -341,7 +360,7 @@ impl Log {
         if message.trim_ascii().is_empty() {
             return;
         }
-        let at = match self.groups.place(&message) {
+        let at = match self.groups.place(&message, context.hide) {
             PatternMatch::None => return,
             PatternMatch::Known(at) => at,
             PatternMatch::New(at) => {
@@ -414,7 +433,8 @@ impl Log {
             let is_error = seen.level == Level::Error;
             patterns.push(Pattern { text, count, is_error, first: seen.first });
         }
-        // A full list cannot learn new patterns, so start with an empty one.
+        // Clear the list of patterns when it is full, because a full list cannot learn new
+        // patterns.
         if self.groups.is_full() && !has_new {
             (self.groups, self.seen) = Default::default();
         }

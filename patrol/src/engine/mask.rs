@@ -8,8 +8,8 @@ static PERSONAL: LazyLock<Regex> = LazyLock::new(|| {
         (?<email> [A-Za-z0-9._%+-]+ @ [A-Za-z0-9-]+ (?: \.[A-Za-z0-9-]+ )* \.[A-Za-z]{2,24} \b )
         | (?<account> \b [A-Z]{2}[0-9]{2} (?: \x20? [A-Z0-9]{4} ){2,7} (?: \x20? [A-Z0-9]{1,3} )? \b )
         | (?<card> \b [3-6] (?: [\x20-]? [0-9] ){12,18} \b )";
-    // A DFA would need megabytes.
-    // Speed matters little, because only findings and patterns are masked.
+    // Disable the regex's DFA, which would need megabytes. Speed matters little, because only
+    // findings and patterns are masked.
     let regex = RegexBuilder::new(pattern).dfa_size_limit(0).build();
     regex.unwrap_or_else(|error| unreachable!("{error}"))
 });

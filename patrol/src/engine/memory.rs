@@ -9,8 +9,8 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Maximum number of counts of one log.
-/// Otherwise a field such as a request id would fill the memory.
+/// Maximum number of separate counters for one log. Without it, counting by a field such as a
+/// request id would fill the memory.
 const MAX_COUNTS: usize = 500;
 /// Maximum number of timestamps in all counts of one log.
 const TIMES: usize = 10_000;
@@ -33,8 +33,8 @@ pub struct Memory {
     pub(crate) ahead: [Ahead; 2],
 }
 
-/// Marks lines after the stored position as already processed. The agent reads ahead like this to
-/// collect the rest of a record that began before that position.
+/// Remembers which lines after the stored position are already processed. The agent reads such
+/// lines to complete a record that began before that position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Ahead {
     /// The stream's lines within this many bytes after the stored position are already processed.
@@ -50,8 +50,8 @@ pub(super) struct Count {
     pub severity: u8,
     pub per: BTreeMap<String, String>,
     pub within: SignedDuration,
-    /// Unix times in milliseconds of the last matching records.
-    /// Contains at most as many as the rule needs, and none older than `within`.
+    /// The times of the last matching records, in Unix milliseconds. Keeps only as many as the rule
+    /// needs, and only within its time window.
     pub times: VecDeque<i64>,
     pub open: Option<ActiveFinding>,
 }
@@ -68,18 +68,18 @@ pub(crate) struct ActiveFinding {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Missing {
     pub severity: u8,
-    /// When a record last matched. At first, the time when reading began.
+    /// When a record last matched, or when reading began if no record has matched yet.
     pub last: Timestamp,
     pub open: Option<ActiveFinding>,
 }
 
 impl Memory {
-    /// Makes room for another timestamp in the count `key`, which keeps at most `need` timestamps.
-    /// Returns true if this evicted other counts. The least recently matched counts go first.
+    /// Makes room for another timestamp in the counter `key`, which keeps at most `need` of them.
+    /// Evicts the least recently matched counters if necessary, and returns whether it did.
     pub(super) fn make_room(&mut self, key: &str, need: usize) -> bool {
         let length = self.counts.get(key).map_or(0, |count| count.times.len());
-        // The check below reads all counts, which is slow. So run it only when the number of
-        // timestamps in this count is a power of two.
+        // Checking the total size reads all counters, which is slow. So check only when this
+        // counter's number of timestamps is a power of two.
         if length >= need.max(1) || length.count_ones() > 1 {
             return false;
         }

@@ -146,7 +146,7 @@ pub(super) fn signed(duration: std::time::Duration) -> SignedDuration {
 #[derive(Debug, Default)]
 struct Finder {
     search: Option<AhoCorasick>,
-    /// The number of the rule or mark that requires each text.
+    /// For each literal text, the number of the rule or `after` expression that requires it.
     needed_by: Vec<usize>,
 }
 

@@ -27,13 +27,14 @@ impl Compare {
     /// They are parts of the value, or the name of the field.
     pub fn needs(&self) -> Option<Vec<Vec<u8>>> {
         let value = match (self.operator, &self.value) {
-            // The level can be inferred, so a matching record need not contain the field at all.
+            // The level of a record can be inferred from its words, so a matching record need not
+            // contain the field `level`.
             _ if self.field == "level" => return None,
             (Operator::Equal, Value::Text(text)) => literal::plain(text.as_bytes()).map(|text| vec![text]),
             (Operator::Matches, Value::Text(text)) => literal::required(text),
             _ => None,
         };
-        // Some tests are also true for a missing field, so its name is not required.
+        // Require the name of the field only if the comparison is false for a missing field.
         let name = || if self.holds(b"") { None } else { self.field.rsplit('.').next() };
         value.or_else(|| Some(vec![literal::plain(name()?.as_bytes())?]))
     }

@@ -133,8 +133,8 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
     {
         status["lastSuccessfulTime"] = json!(last);
     }
-    // Like the real controller, track only Jobs that this controller created.
-    // Write an event about others.
+    // Like the real controller, track only Jobs that this controller created. Write an event about
+    // any other Job of the CronJob.
     let started: Vec<&str> =
         list(&cron, &["status", "active"]).iter().map(|job| text(job, &["uid"])).collect();
     let (active, unexpected): (Vec<&Arc<Value>>, Vec<&Arc<Value>>) = jobs

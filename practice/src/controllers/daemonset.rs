@@ -61,9 +61,8 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
     revision::truncate(control, &object, &live);
 }
 
-/// Returns the nodes that suit the DaemonSet's node selector and tolerations. Only taints whose
-/// effect is `NoExecute` or `effect` exclude a node. Pass `NoSchedule` to get the nodes for new
-/// pods.
+/// Returns the nodes that suit the DaemonSet's node selector and tolerations. Considers taints with
+/// the effect `NoExecute` or `effect`. Pass `NoSchedule` to get the nodes for new pods.
 fn nodes(control: &Control<'_>, daemons: &Value, effect: &str) -> BTreeSet<String> {
     let spec = at(daemons, &["spec", "template", "spec"]);
     let selector = crate::selector::Labels::of(&json!({"matchLabels": at(spec, &["nodeSelector"])}));

@@ -14,10 +14,10 @@ pub(crate) const REVISION: &str = "deployment.kubernetes.io/revision";
 const HISTORY: &str = "deployment.kubernetes.io/revision-history";
 pub(crate) const DESIRED: &str = "deployment.kubernetes.io/desired-replicas";
 pub(crate) const MAX: &str = "deployment.kubernetes.io/max-replicas";
-const HASH: &str = "pod-template-hash";
+const HASH_LABEL: &str = "pod-template-hash";
 const TIMED_OUT: &str = "ProgressDeadlineExceeded";
 /// Annotations of a Deployment that its ReplicaSets do not copy.
-const OWN: &[&str] = &[
+const NOT_INHERITED: &[&str] = &[
     "kubectl.kubernetes.io/last-applied-configuration",
     REVISION,
     HISTORY,
@@ -43,12 +43,12 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
     // This draft becomes the new state of the Deployment. The steps below change its conditions.
     let mut draft = (*deployment).clone();
     if is_deleting(&deployment) {
-        return finish(control, &deployment, draft, false);
+        return write_status(control, &deployment, draft, false);
     }
-    note_pause(&mut draft);
+    update_pause_condition(&mut draft);
     let sets = find(control, &deployment);
-    take_existing(control, &deployment, &mut draft, &sets);
-    if write_ahead(control, &deployment, &draft) {
+    update_current_set(control, &deployment, &mut draft, &sets);
+    if write_revision_and_conditions(control, &deployment, &draft) {
         return;
     }
     let sets = find(control, &deployment);
@@ -58,7 +58,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
         if paused {
             clean_up(control, &deployment);
         }
-        return finish(control, &deployment, draft, false);
+        return write_status(control, &deployment, draft, false);
     }
     if text(&deployment, &["spec", "strategy", "type"]) == "Recreate" {
         rollout::recreate(control, &deployment, &mut draft, &sets);
@@ -66,15 +66,15 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
         let new = ensure_new(control, &deployment, &mut draft, &sets);
         rollout::roll(control, &deployment, new);
     }
-    if !write_ahead(control, &deployment, &draft) {
-        finish(control, &deployment, draft, true);
+    if !write_revision_and_conditions(control, &deployment, &draft) {
+        write_status(control, &deployment, draft, true);
     }
 }
 
-/// Writes the revision and the changed conditions, but keeps the old `observedGeneration` and
-/// counts. Returns whether anything changed. Real clusters show this state too: the controller's
-/// second write in a pass fails with a conflict, and is only repeated later.
-fn write_ahead(control: &mut Control<'_>, deployment: &Arc<Value>, draft: &Value) -> bool {
+/// Writes the revision and the conditions, but keeps the old `observedGeneration` and counts.
+/// Returns whether anything changed. This imitates the real controller, whose first write of these
+/// remaining fields fails with a conflict.
+fn write_revision_and_conditions(control: &mut Control<'_>, deployment: &Arc<Value>, draft: &Value) -> bool {
     if draft == &**deployment {
         return false;
     }
@@ -84,18 +84,19 @@ fn write_ahead(control: &mut Control<'_>, deployment: &Arc<Value>, draft: &Value
 }
 
 /// Returns a pod template without the fields that a ReplicaSet adds to the Deployment's template.
-fn bare(template: &Value) -> Value {
+fn without_generated_fields(template: &Value) -> Value {
     let mut template = template.clone();
-    remove(&mut template, &["metadata", "labels", HASH]);
+    remove(&mut template, &["metadata", "labels", HASH_LABEL]);
     remove(&mut template, &["metadata", "creationTimestamp"]);
     template
 }
 
-/// Returns whether two pod templates are equal according to [`bare`], without copying them.
-fn is_same(one: &Value, other: &Value) -> bool {
-    are_same(one, other, "", |key, one, other| match key {
-        "metadata" => are_same(one, other, "creationTimestamp", |key, one, other| match key {
-            "labels" => are_same(one, other, HASH, |_, one, other| one == other),
+/// Returns whether two pod templates are equal according to [`without_generated_fields`].
+/// Copies neither of them.
+fn is_same_template(one: &Value, other: &Value) -> bool {
+    are_equal_except(one, other, "", |key, one, other| match key {
+        "metadata" => are_equal_except(one, other, "creationTimestamp", |key, one, other| match key {
+            "labels" => are_equal_except(one, other, HASH_LABEL, |_, one, other| one == other),
             _ => one == other,
         }),
         _ => one == other,
@@ -103,7 +104,7 @@ fn is_same(one: &Value, other: &Value) -> bool {
 }
 
 /// Returns whether two sorted maps are equal, except for one key. `same` compares the values.
-fn are_same(one: &Value, other: &Value, but: &str, same: fn(&str, &Value, &Value) -> bool) -> bool {
+fn are_equal_except(one: &Value, other: &Value, but: &str, same: fn(&str, &Value, &Value) -> bool) -> bool {
     let (Some(one), Some(other)) = (one.as_object(), other.as_object()) else { return one == other };
     let mut others = other.iter().filter(|(key, _)| *key != but);
     one.iter()
@@ -122,8 +123,10 @@ pub(crate) fn find(control: &Control<'_>, deployment: &Value) -> Sets {
         )
     });
     let wanted = &deployment["spec"]["template"];
-    let new =
-        all.iter().position(|set| is_same(&set["spec"]["template"], wanted)).map(|index| all.remove(index));
+    let new = all
+        .iter()
+        .position(|set| is_same_template(&set["spec"]["template"], wanted))
+        .map(|index| all.remove(index));
     Sets { new, old: all }
 }
 
@@ -131,7 +134,7 @@ pub(crate) fn revision_of(object: &Value) -> i64 {
     annotation(object, REVISION).and_then(|revision| revision.parse().ok()).unwrap_or(0)
 }
 
-fn note_pause(draft: &mut Value) {
+fn update_pause_condition(draft: &mut Value) {
     let paused = draft["spec"]["paused"] == true;
     let reason = condition(draft, "Progressing")
         .map(|condition| text(condition, &["reason"]).to_owned())
@@ -141,20 +144,20 @@ fn note_pause(draft: &mut Value) {
         return;
     }
     if paused && reason != "DeploymentPaused" {
-        progress(draft, "Unknown", "DeploymentPaused", "Deployment is paused");
+        set_progressing(draft, "Unknown", "DeploymentPaused", "Deployment is paused");
     } else if !paused && reason == "DeploymentPaused" {
-        progress(draft, "Unknown", "DeploymentResumed", "Deployment is resumed");
+        set_progressing(draft, "Unknown", "DeploymentResumed", "Deployment is resumed");
     }
 }
 
 /// Updates the revision and the annotations of the current ReplicaSet, if it exists.
-fn take_existing(control: &mut Control<'_>, deployment: &Value, draft: &mut Value, sets: &Sets) {
+fn update_current_set(control: &mut Control<'_>, deployment: &Value, draft: &mut Value, sets: &Sets) {
     let Some(new) = &sets.new else { return };
     let revision = next_revision(sets);
-    annotate(control, deployment, new, revision);
+    update_set_annotations(control, deployment, new, revision);
     set(draft, &["metadata", "annotations", REVISION], json!(revision.to_string()));
     if condition(draft, "Progressing").is_none() {
-        progress(
+        set_progressing(
             draft,
             "True",
             "FoundNewReplicaSet",
@@ -177,7 +180,7 @@ pub(crate) fn ensure_new(
     sets: &Sets,
 ) -> Option<Arc<Value>> {
     if sets.new.is_some() {
-        take_existing(control, deployment, draft, sets);
+        update_current_set(control, deployment, draft, sets);
         return find(control, deployment).new;
     }
     let revision = next_revision(sets);
@@ -185,11 +188,11 @@ pub(crate) fn ensure_new(
     let (surge, _) = replicaset::fenceposts(deployment);
     let replicas = rollout::new_replicas(deployment, 0, rollout::old_pods(sets));
     let mut template = deployment["spec"]["template"].clone();
-    let hash = object::hash(&bare(&template));
-    set(&mut template, &["metadata", "labels", HASH], json!(hash));
+    let hash = object::hash(&without_generated_fields(&template));
+    set(&mut template, &["metadata", "labels", HASH_LABEL], json!(hash));
     let mut selector = deployment["spec"]["selector"].clone();
-    set(&mut selector, &["matchLabels", HASH], json!(hash));
-    let mut annotations = handed_down(deployment);
+    set(&mut selector, &["matchLabels", HASH_LABEL], json!(hash));
+    let mut annotations = inherited_annotations(deployment);
     annotations.insert(REVISION.into(), json!(revision.to_string()));
     annotations.insert(DESIRED.into(), json!(wanted.to_string()));
     annotations.insert(MAX.into(), json!((wanted + surge).to_string()));
@@ -214,7 +217,7 @@ pub(crate) fn ensure_new(
                 );
             }
             set(draft, &["metadata", "annotations", REVISION], json!(revision.to_string()));
-            progress(
+            set_progressing(
                 draft,
                 "True",
                 "NewReplicaSetCreated",
@@ -223,22 +226,27 @@ pub(crate) fn ensure_new(
             Some(new)
         }
         Err(failure) => {
-            progress(draft, "False", "ReplicaSetCreateError", &failure.message);
+            set_progressing(draft, "False", "ReplicaSetCreateError", &failure.message);
             None
         }
     }
 }
 
-fn handed_down(deployment: &Value) -> Map<String, Value> {
+fn inherited_annotations(deployment: &Value) -> Map<String, Value> {
     let annotations = at(deployment, &["metadata", "annotations"]).as_object().cloned().unwrap_or_default();
-    annotations.into_iter().filter(|(key, _)| !OWN.contains(&key.as_str())).collect()
+    annotations.into_iter().filter(|(key, _)| !NOT_INHERITED.contains(&key.as_str())).collect()
 }
 
-fn annotate(control: &mut Control<'_>, deployment: &Value, set_of_pods: &Arc<Value>, revision: i64) {
+fn update_set_annotations(
+    control: &mut Control<'_>,
+    deployment: &Value,
+    set_of_pods: &Arc<Value>,
+    revision: i64,
+) {
     let mut new = (**set_of_pods).clone();
     let old = revision_of(&new);
     let annotations = map_at(&mut new, &["metadata", "annotations"]);
-    for (key, value) in handed_down(deployment) {
+    for (key, value) in inherited_annotations(deployment) {
         annotations.insert(key, value);
     }
     if old < revision {
@@ -282,7 +290,7 @@ pub(crate) fn clean_up(control: &mut Control<'_>, deployment: &Value) {
     }
 }
 
-fn progress(draft: &mut Value, status: &str, reason: &str, message: &str) {
+fn set_progressing(draft: &mut Value, status: &str, reason: &str, message: &str) {
     set_condition(draft, "Progressing", status, reason, message);
 }
 
@@ -309,7 +317,7 @@ fn condition_mut<'a>(draft: &'a mut Value, kind: &str) -> Option<&'a mut Value> 
 
 /// Writes `observedGeneration`, counts and conditions. If `rolls` is set, also updates the progress
 /// of the rollout. `ProgressDeadlineExceeded` stays until there is new progress.
-fn finish(control: &mut Control<'_>, deployment: &Arc<Value>, mut draft: Value, rolls: bool) {
+fn write_status(control: &mut Control<'_>, deployment: &Arc<Value>, mut draft: Value, rolls: bool) {
     let sets = find(control, deployment);
     let wanted = number(deployment, &["spec", "replicas"]).unwrap_or(1);
     let sum = |path: &[&str]| sets.all().map(|set| number(set, path).unwrap_or(0)).sum::<i64>();
@@ -321,9 +329,9 @@ fn finish(control: &mut Control<'_>, deployment: &Arc<Value>, mut draft: Value, 
     );
     let unavailable = (sum(&["spec", "replicas"]) - available).max(0);
     let before = deployment["status"].clone();
-    let going = sum(&["status", "terminatingReplicas"]);
+    let terminating = sum(&["status", "terminatingReplicas"]);
     let mut status =
-        json!({"observedGeneration": object::generation(deployment), "terminatingReplicas": going});
+        json!({"observedGeneration": object::generation(deployment), "terminatingReplicas": terminating});
     for (field, count) in [
         ("replicas", replicas),
         ("updatedReplicas", updated),
@@ -359,7 +367,7 @@ fn finish(control: &mut Control<'_>, deployment: &Arc<Value>, mut draft: Value, 
     }
     let done = updated == wanted && replicas == wanted && available == wanted;
     if rolls {
-        judge_progress(control, deployment, &mut draft, &before, &sets, done);
+        update_progress(control, deployment, &mut draft, &before, &sets, done);
     }
     if draft != **deployment {
         let resource = control.resource("deployments.apps");
@@ -370,7 +378,7 @@ fn finish(control: &mut Control<'_>, deployment: &Arc<Value>, mut draft: Value, 
     }
 }
 
-fn judge_progress(
+fn update_progress(
     control: &mut Control<'_>,
     deployment: &Value,
     draft: &mut Value,
@@ -401,7 +409,7 @@ fn judge_progress(
         || count(now, "readyReplicas") > count(before, "readyReplicas")
         || count(now, "availableReplicas") > count(before, "availableReplicas");
     if done {
-        progress(
+        set_progressing(
             draft,
             "True",
             "NewReplicaSetAvailable",
@@ -409,26 +417,31 @@ fn judge_progress(
         );
     } else if moved {
         let message = format!("{what} \"{name}\" is progressing.");
-        progress(draft, "True", "ReplicaSetUpdated", &message);
+        set_progressing(draft, "True", "ReplicaSetUpdated", &message);
         if let Some(condition) = condition_mut(draft, "Progressing") {
             (condition["message"], condition["lastUpdateTime"]) = (json!(message), json!(object::now()));
         }
     } else if let Some(condition) = condition(draft, "Progressing")
         && reason != TIMED_OUT
     {
-        let still = deadline - object::age_seconds(condition, &["lastUpdateTime"]).unwrap_or(0);
-        if still <= 0 {
-            progress(draft, "False", TIMED_OUT, &format!("{what} \"{name}\" has timed out progressing."));
+        let seconds_left = deadline - object::age_seconds(condition, &["lastUpdateTime"]).unwrap_or(0);
+        if seconds_left <= 0 {
+            set_progressing(
+                draft,
+                "False",
+                TIMED_OUT,
+                &format!("{what} \"{name}\" has timed out progressing."),
+            );
         }
     }
     if !done {
-        let still = condition(draft, "Progressing")
+        let seconds_left = condition(draft, "Progressing")
             .and_then(|condition| object::age_seconds(condition, &["lastUpdateTime"]))
             .map_or(deadline, |age| deadline - age)
             .max(0);
         if text(condition(draft, "Progressing").unwrap_or(&Value::Null), &["reason"]) != TIMED_OUT {
             let place = (object::namespace(deployment).to_owned(), object::name(deployment).to_owned());
-            control.work.after(Duration::from_secs(still as u64 + 1), Task::Deployment(place), false);
+            control.work.after(Duration::from_secs(seconds_left as u64 + 1), Task::Deployment(place), false);
         }
     }
 }

@@ -110,7 +110,8 @@ pub(crate) fn finalize(control: &mut Control<'_>, key: &Key) {
                 let _ = control.store.delete(&of, &key.namespace, &key.name, &options);
             }
         }
-        // Check again, because pods without a grace period are already deleted.
+        // Check for dependents again, because the loop above deletes pods without a grace period
+        // immediately.
         waits &= !control.store.dependents(&uid).is_empty();
         if !waits {
             control.store.finalized(&resource, &owner, "foregroundDeletion");

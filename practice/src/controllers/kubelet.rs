@@ -13,8 +13,8 @@ use tokio::time::Instant;
 
 const SOURCE: &str = "kubelet";
 
-/// A kubelet's state of a pod.
-/// It is only in memory, so starting pods begin again after a restart of the cluster.
+/// The state that a kubelet keeps about a pod. It is only in memory, so pods that were starting
+/// begin their start-up again after a restart of the cluster.
 pub(crate) struct Run {
     uid: String,
     stage: Stage,

@@ -10,8 +10,8 @@ use std::sync::Arc;
 /// The pod label with the name of the revision.
 pub(crate) const LABEL: &str = "controller-revision-hash";
 
-/// Returns the revision of the current template, and creates it if necessary. Gives this revision
-/// the highest number.
+/// Returns the ControllerRevision of the current pod template, and creates it if necessary. Gives
+/// it the highest revision number.
 pub(crate) fn current(control: &mut Control<'_>, owner: &Value) -> Option<Arc<Value>> {
     let mut template = owner["spec"]["template"].clone();
     template["$patch"] = json!("replace");

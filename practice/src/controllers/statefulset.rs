@@ -74,9 +74,9 @@ fn revision_of(pod: &Value) -> &str {
     object::labels(pod)[revision::LABEL].as_str().unwrap_or("")
 }
 
-/// Creates missing pods and deletes excess ones. Returns true if the controller must now wait for a
-/// pod, and do nothing else. With the policy `Parallel`, it never waits. With `OrderedReady`, a pod
-/// that cannot start blocks all changes, even a corrected template.
+/// Creates missing pods and deletes excess ones. Returns true if the controller must wait for a pod
+/// before it does anything else. With `OrderedReady`, a pod that cannot start thus blocks even a
+/// corrected template. `Parallel` never waits.
 fn replicas(control: &mut Control<'_>, set: &Set) -> bool {
     let in_order = text(&set.object, &["spec", "podManagementPolicy"]) != "Parallel";
     let ordinals = ordinals(&set.object);

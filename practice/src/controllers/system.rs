@@ -117,8 +117,8 @@ pub(crate) fn is_silent(node: &Value) -> bool {
     object::condition(node, "Ready").is_some_and(|ready| ready["status"] == "Unknown")
 }
 
-/// Simulates a silent kubelet or memory pressure while the fault is active. The containers on the
-/// node keep running. But the pods of a silent kubelet are not ready, and cannot be stopped.
+/// Simulates the faults of a node: an unresponsive kubelet, or memory pressure. Containers keep
+/// running. While the kubelet is unresponsive, its pods are not ready and cannot be stopped.
 fn stage(control: &mut Control<'_>, node: &Arc<Value>) {
     let conditions = [
         ("node-not-ready", "Ready", ["Unknown", "NodeStatusUnknown"], ["True", "KubeletReady"]),

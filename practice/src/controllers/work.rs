@@ -56,9 +56,9 @@ impl Work {
         }
     }
 
-    /// Queues a task after a delay, unless it is already due earlier. If `moving` is set,
-    /// [`crate::Practice::settled`] waits for the task. Set it for pods that start or stop, and for
-    /// changes that controllers have not seen yet.
+    /// Queues a task after a delay, unless it is already due earlier. Set `moving` if
+    /// [`crate::Practice::settled`] must wait for the task, for example while a pod starts or
+    /// stops.
     pub fn after(&mut self, delay: Duration, task: Task, mut moving: bool) {
         if delay.is_zero() {
             return self.push(task);

@@ -12,8 +12,8 @@ const STANDING: &[&str] = &[
     "kube_deployment_spec_replicas",
     "kube_node_status_allocatable",
 ];
-/// Maximum number of seconds between two samples of a constant metric.
-/// Prometheus looks back only five minutes.
+/// Maximum number of seconds between two samples of a constant metric. It must be below five
+/// minutes, because Prometheus ignores older samples.
 const STANDING_EVERY: i64 = 240;
 
 /// A container in the history. The start of each of its lines is formatted in advance, because a
@@ -24,8 +24,8 @@ struct Past {
     series: Vec<String>,
 }
 
-/// Writes the history as OpenMetrics text, without the final `# EOF`. `more` contains the labels
-/// that Prometheus adds when it scrapes.
+/// Writes the history of metrics as OpenMetrics text, without the final `# EOF`. Adds the labels in
+/// `more` to each series, as Prometheus does when it scrapes.
 pub(crate) fn write(
     cluster: &Cluster,
     times: Range<i64>,

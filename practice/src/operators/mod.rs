@@ -47,8 +47,8 @@ pub enum Product {
     Istio,
 }
 
-/// Product, API group, versions (the stored one last), plural name, kind, and the path of the
-/// status field that `/scale` shows. The path is empty if there is no `/scale`.
+/// Describes a custom kind: product, API group, versions (the stored one last), plural name, kind,
+/// and the status field for `/scale` (empty without `/scale`).
 type Row = (Product, &'static str, &'static [&'static str], &'static str, &'static str, &'static str);
 
 const KINDS: &[Row] = &[
@@ -160,8 +160,8 @@ fn report(control: &mut Control<'_>, key: &Key, status: Value) {
     }
 }
 
-/// Returns whether the state that began at `since` has lasted for its simulated duration. If not,
-/// schedules another check of the object for the end of that duration.
+/// Returns whether a simulated operation that began at `since` has had time to finish. If not,
+/// schedules another check of the object for when it has.
 fn has_lasted(control: &mut Control<'_>, key: &Key, since: &str) -> bool {
     let age = object::age_seconds(&json!({"since": since}), &["since"]).unwrap_or(0).max(0);
     let left = control.speed.as_secs().saturating_sub(age as u64);

@@ -12,7 +12,8 @@ pub(super) fn sync(control: &mut Control<'_>, place: &Key, rollout: &Arc<Value>)
     let hash = object::hash(&rollout["spec"]["template"]);
     let mut status = rollout["status"].clone();
     if text(&status, &["currentPodHash"]) != hash {
-        // A new release starts, also after an aborted one. The first release is stable immediately.
+        // A changed template starts a new release, even if the previous release was aborted. The
+        // very first release counts as stable immediately.
         let stable = text(&status, &["stableRS"]).to_owned();
         let stable = if stable.is_empty() { hash.clone() } else { stable };
         status = json!({"currentPodHash": hash, "stableRS": stable, "currentStepIndex": 0});

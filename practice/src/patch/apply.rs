@@ -51,8 +51,8 @@ pub(crate) fn apply(live: &Value, config: &Value, who: &Applier<'_>) -> Result<V
     let mine = managers.iter().position(is_me);
     if let Some(index) = mine {
         let before = std::mem::take(&mut managers[index].fields);
-        // Paths are sorted with parents first. So a list entry is removed as a whole, before the
-        // removal of its key field could make it impossible to find.
+        // Paths are sorted with parents first, so a list entry is removed before its fields. This
+        // order matters: an entry without its key field could not be found.
         let given_up = before.0.iter().filter(|path| !stated.covers(path));
         for path in given_up.filter(|path| !managers.iter().any(|manager| manager.fields.covers(path))) {
             take_away(&mut merged, path, &mut Vec::new(), who.custom);
@@ -104,7 +104,8 @@ fn merge<'a>(target: &mut Value, config: &'a Value, way: &mut Vec<&'a str>, cust
                     None => result.push(entry.clone()),
                 }
             }
-            // Sort the applied entries as in the applied list. All other entries keep their places.
+            // Give the applied entries the order that they have in the applied list. All other
+            // entries keep their places.
             let rank = |is: &Value| entries.iter().position(|entry| key_of(entry, keys) == key_of(is, keys));
             let mut applied: Vec<Value> = result.iter().filter(|is| rank(is).is_some()).cloned().collect();
             applied.sort_by_key(rank);

@@ -19,8 +19,8 @@ pub(crate) fn is_wanted(accept: &str) -> bool {
     has("as=Table") && has("v=v1") && has("g=meta.k8s.io")
 }
 
-/// Returns a table with one row for each object.
-/// `metadata` belongs to the list, or to a single object.
+/// Returns a table with one row for each object. `metadata` is that of the requested list, or of
+/// the single requested object.
 pub(crate) fn table<'a>(
     resource: &Resource,
     metadata: &Value,

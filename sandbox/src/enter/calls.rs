@@ -39,9 +39,9 @@ const ALLOWED: &[c_long] = &[
     SYS_setresuid, SYS_setresgid, SYS_setreuid, SYS_setregid, SYS_setfsuid, SYS_setfsgid, SYS_gettimeofday, SYS_clock_gettime,
     SYS_clock_getres, SYS_times, SYS_getitimer, SYS_setitimer, SYS_timer_create, SYS_timer_settime, SYS_timer_gettime,
     SYS_timer_getoverrun, SYS_timer_delete, SYS_uname, SYS_sysinfo, SYS_getrandom,
-    // These calls are for socket pairs between processes of the sandbox. `socket` and `connect` are
-    // missing on purpose: a script could use them to reach a Unix socket in a shared folder, which
-    // neither Landlock nor a read-only mount prevents.
+    // Allow the calls that socket pairs within the sandbox need. `socket` and `connect` stay
+    // forbidden, because a script could reach a Unix socket in a shared folder with them. Neither
+    // Landlock nor a read-only mount prevents that.
     SYS_shutdown, SYS_sendto, SYS_recvfrom, SYS_sendmsg, SYS_recvmsg,
     SYS_sendmmsg, SYS_recvmmsg, SYS_getsockname, SYS_getpeername, SYS_getsockopt, SYS_setsockopt,
 ];
@@ -60,7 +60,7 @@ const OLDER: &[c_long] = &[SYS_renameat];
 
 /// Installs the seccomp filter for this process and its children. It cannot be removed.
 pub fn restrict(program: &Result<BpfProgram, seccompiler::BackendError>) -> Result<(), String> {
-    let program = program.as_ref().map_err(|error| format!("cannot compile the filter: {error}"))?;
+    let program = program.as_ref().map_err(|error| format!("cannot compile the seccomp filter: {error}"))?;
     seccompiler::apply_filter(program).map_err(|error| error.to_string())
 }
 

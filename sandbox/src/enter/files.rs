@@ -11,9 +11,9 @@ use landlock::{
 /// The newest Landlock version that the sandbox uses. Older kernels enforce fewer restrictions.
 const ASKED: ABI = ABI::V6;
 
-/// Restricts the file access of this process and its children.
-/// Returns a remark if the kernel enforces only some of the restrictions.
-/// Without `own_root`, `/tmp` and `/proc` belong to the host, so the script cannot access them.
+/// Restricts the file access of this process and its children. Returns a remark if the kernel
+/// enforces only some of the restrictions. Allows `/tmp` and `/proc` only with `own_root`, because
+/// otherwise they are the host's.
 pub fn restrict(job: &Job, own_root: bool) -> Result<Option<String>, String> {
     let status = ruleset(job, own_root).map_err(|error| error.to_string())?;
     match status {

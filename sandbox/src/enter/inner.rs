@@ -40,11 +40,14 @@ pub fn run() -> io::Result<()> {
     let (job, mut setup): (Job, SetupReport) = wire::receive(&socket)?;
     let prepared = prepare(&job, &filter, &mut setup);
     let missing: Vec<&Layer> = job.required.iter().filter(|layer| !setup.is_active(**layer)).collect();
-    // The caller reports which required layers are missing.
+    // Do not start the script if a required isolation layer is missing. The setup report tells the
+    // caller which one.
     let may_start = missing.is_empty();
     wire::send(&socket, &ProcessReport::Prepared(setup))?;
     let ended = match prepared {
-        _ if !may_start => ScriptEnd::NotStarted("a required layer is missing".into()),
+        _ if !may_start => ScriptEnd::NotStarted(
+            "a required isolation layer of the sandbox is missing; see docs/SANDBOX.md".into(),
+        ),
         Err(why) => ScriptEnd::NotStarted(why),
         Ok(()) => start(&job),
     };
@@ -81,8 +84,8 @@ fn prepare(
         files::restrict(job, own_root).map(|remark| remark_of_landlock = remark)
     });
     setup.remarks.extend(remark_of_landlock);
-    // The script runs as the same user as this process. With access to our memory or socket, it
-    // could forge its result, so block that access.
+    // Block the script's access to this process's memory and socket, with which it could forge its
+    // result. Both run as the same user.
     let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
     setup.apply(&job.disabled, Layer::Limits, || {
         limit(&job.limits).map_err(|error| format!("setrlimit: {error}"))
@@ -96,8 +99,8 @@ fn give_up_capabilities() -> rustix::io::Result<()> {
     for number in 0..64 {
         match remove_capability_from_bounding_set(CapabilitySet::from_bits_retain(1 << number)) {
             Err(Errno::INVAL) => break,
-            // An unprivileged process may not change the bounding set, but gains no capabilities
-            // anyway.
+            // An unprivileged process may not change the bounding set. Ignore this error, because
+            // such a process gains no capabilities anyway.
             Err(Errno::PERM) if !geteuid().is_root() => break,
             other => other?,
         }
@@ -129,8 +132,8 @@ fn start(job: &Job) -> ScriptEnd {
     let Some((program, arguments)) = job.command.split_first() else {
         return ScriptEnd::NotStarted("the command is empty".into());
     };
-    // `env_clear` together with a search in PATH makes std use `fork` instead of `posix_spawn`.
-    // This is intended: `posix_spawn` would need more memory than the limit allows.
+    // With `env_clear` and a search in PATH, Rust starts the script by `fork` instead of
+    // `posix_spawn`. Keep it that way: `posix_spawn` needs more memory than the limit allows.
     let child = Command::new(program)
         .args(arguments)
         .env_clear()

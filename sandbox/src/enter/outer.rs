@@ -133,9 +133,8 @@ fn user_namespace() -> Result<(), String> {
         .map_err(|error| format!("cannot write /proc/self/uid_map: {error}"))
 }
 
-/// Passes capabilities to the inner process, which needs them to mount and to drop privileges.
-/// Without ambient capabilities, exec would clear them.
-/// The capabilities are valid only inside the namespace. The inner process drops them.
+/// Makes capabilities ambient, so that the inner process keeps them across exec. It needs them to
+/// mount and to drop privileges. They are valid only inside the namespace.
 fn keep_capabilities_for_inner() -> rustix::io::Result<()> {
     let mut sets = capabilities(None)?;
     sets.inheritable = CapabilitySet::SYS_ADMIN | CapabilitySet::SETPCAP;
@@ -232,9 +231,8 @@ fn listen(
     }
 }
 
-/// Kills the script and waits for the end of the inner process.
-/// When process 1 of a pid namespace dies, the kernel first ends all its other processes.
-/// Without a pid namespace, this kills only the process group.
+/// Kills the script and waits for the inner process to end. In a pid namespace, the kernel also
+/// ends everything that the script started. Without one, only the process group is killed.
 fn end(child: &mut Child) -> io::Result<std::process::ExitStatus> {
     if let Some(group) = i32::try_from(child.id()).ok().and_then(Pid::from_raw) {
         // The child has not been reaped yet, so its process id cannot have been reused.

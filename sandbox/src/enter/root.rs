@@ -35,7 +35,8 @@ pub const SYSTEM: [&str; 15] = [
 pub const DEVICES: [&str; 5] = ["/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"];
 /// Mount point of the old root during the setup.
 const OLD_ROOT: &str = "/.old";
-/// Temporary mount point of the new root. It exists on every machine and is never shared.
+/// Temporary mount point of the new root. `/proc` is suitable because it exists on every machine
+/// and cannot be shared with a script.
 const NEW_ROOT: &str = "/proc";
 
 pub enum RootError {
@@ -152,7 +153,8 @@ fn bind(from: &Path, to: &Path) -> Result<(), RootError> {
     mount_bind_recursive(&old, to).map_err(kernel(format!("cannot mount {}", to.display())))
 }
 
-/// Makes every mount of the new root read-only, except those at and below `writable`.
+/// Makes every mount of the new root read-only, except those at and below `writable`, which become
+/// `noexec`.
 /// Each mount needs its own call, because a recursive bind mount does not pass flags on.
 /// Existing flags are kept, because the kernel refuses to remove them.
 fn make_read_only(writable: &[&Path]) -> Result<(), RootError> {
@@ -167,9 +169,9 @@ fn make_read_only(writable: &[&Path]) -> Result<(), RootError> {
         if !is_device {
             flags |= MountFlags::NODEV;
         }
-        if !writable.iter().any(|given| path.starts_with(given)) {
-            flags |= MountFlags::RDONLY;
-        }
+        // Landlock alone does not stop `ld.so FILE`, which maps a file instead of executing it.
+        let is_writable = writable.iter().any(|given| path.starts_with(given));
+        flags |= if is_writable { MountFlags::NOEXEC } else { MountFlags::RDONLY };
         mount_remount(path, flags, "").map_err(kernel(format!("cannot make {at} read-only")))?;
     }
     Ok(())

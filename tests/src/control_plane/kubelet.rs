@@ -185,7 +185,8 @@ impl Containers {
     async fn report(&self, pod: &Value, report: Report) -> Result<Value> {
         let manager = PatchParams { field_manager: Some("kubelet".into()), ..PatchParams::default() };
         let change = json!({"metadata": {"uid": pod["metadata"]["uid"]}, "status": report.status});
-        // A strategic merge patch would keep the reasons of earlier conditions.
+        // Use a merge patch, because a strategic merge patch would keep the reasons of earlier
+        // conditions.
         let written = self.pods.patch_status(name(pod), &manager, &Patch::Merge(change)).await;
         self.record(pod, report.events).await?;
         Ok(with_type(&written.context("write the status")?))

@@ -20,7 +20,7 @@ pub struct Rules {
     pub resume: Duration,
     /// Time for which a repeated nonce returns the existing message.
     pub nonce: Duration,
-    /// The factor by which all rate limits are higher.
+    /// The factor by which the simulated rate limits exceed Discord's real ones.
     pub faster: f64,
 }
 
@@ -55,13 +55,13 @@ pub enum Mode {
 #[derive(Clone, Debug)]
 pub struct Outcome {
     pub token: String,
-    /// Time until the initial response. `None` if it took too long. The person then reads "the
-    /// application did not respond".
+    /// Time until Petrel's first response to the interaction. `None` if Petrel was too slow, so
+    /// that the person sees "the application did not respond".
     pub answered: Option<Duration>,
     /// The type of the initial response.
     pub with: Option<u8>,
-    /// Whether the interaction was lost, because of a fault or because Petrel was not running.
-    /// Discord itself would not know this.
+    /// Whether the interaction was lost, because of a fault or because Petrel was not running. Only
+    /// the simulation can know this.
     pub lost: bool,
 }
 

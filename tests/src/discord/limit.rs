@@ -21,8 +21,8 @@ pub(super) enum Paced {
     Limited(Window),
 }
 
-/// Returns the key of a route's window, the number of calls, and the length in seconds. Discord
-/// does not publish these limits, but clients have often observed them.
+/// Returns the rate limit of a route: its key, the allowed number of calls, and the window in
+/// seconds. Discord does not publish these limits; they come from observations of clients.
 fn route(method: &Method, parts: &[&str]) -> Option<(String, u32, f64)> {
     match (method.as_str(), parts) {
         ("POST", ["channels", id, "messages"]) => Some((format!("post:{id}"), 5, 5.0)),

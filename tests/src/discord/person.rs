@@ -248,7 +248,8 @@ impl Discord {
             match mode {
                 Mode::Gateway => {
                     let mut state = self.lock();
-                    // If a client resumes the session later, it receives the interaction then.
+                    // A disconnected client receives the interaction later, when it resumes its
+                    // session.
                     lost = !self.dispatch(&mut state, "INTERACTION_CREATE", &payload, false);
                     if fate.twice {
                         self.dispatch(&mut state, "INTERACTION_CREATE", &payload, false);

@@ -7,7 +7,7 @@ use super::error::{
 use super::limit::Paced;
 use super::state::{APP, GUILD, Message, State, TOKEN, permission};
 use super::{Call, Discord, check, commands};
-use crate::fault::{Trouble, no_answer};
+use crate::fault::{PlatformFault, no_answer};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{OriginalUri, State as Shared};
@@ -34,9 +34,9 @@ pub(super) async fn call(
         discord.note(&name, 403);
         return BLOCKED.into_response();
     }
-    let trouble = discord.shared.faults.meet(&name);
+    let fault = discord.shared.faults.meet(&name);
     let too_many = json!({"message": "You are being rate limited.", "retry_after": 1.0, "global": false});
-    if let Some(response) = trouble.and_then(|trouble| trouble.instead(too_many)) {
+    if let Some(response) = fault.and_then(|fault| fault.instead(too_many)) {
         discord.note(&name, response.status().as_u16());
         return response;
     }
@@ -66,7 +66,7 @@ pub(super) async fn call(
         None => (429, paced.body()),
     };
     discord.note(&name, status);
-    if matches!(trouble, Some(Trouble::LoseAnswer)) {
+    if matches!(fault, Some(PlatformFault::LoseAnswer)) {
         return no_answer();
     }
     let status = StatusCode::from_u16(status).expect("a status");
@@ -152,7 +152,8 @@ impl Discord {
                     {"total": 1000, "remaining": 1000 - state.identifies, "reset_after": 14_400_000, "max_concurrency": 1},
             })),
             ("GET", ["guilds", guild]) if *guild == GUILD => ok(json!({"id": GUILD, "name": "Petrel test"})),
-            // The role has no permissions, because each channel sets the permissions of the bot.
+            // The role `@everyone` has no permissions, because each channel sets the permissions of
+            // the bot.
             ("GET", ["guilds", guild, "roles"]) if *guild == GUILD => {
                 ok(json!([{"id": GUILD, "name": "@everyone", "permissions": "0"}]))
             }
@@ -210,7 +211,7 @@ impl Discord {
             }
             ("PATCH", ["messages", id]) => {
                 let message = id.parse().ok().and_then(|id| state.message(channel, id));
-                // Ephemeral messages need the token of their interaction.
+                // An ephemeral message can be edited only with the token of its interaction.
                 let message = message.filter(|message| message.only_for.is_none()).ok_or(UNKNOWN_MESSAGE)?;
                 if message.author != APP {
                     return Err(NOT_MINE);

@@ -158,7 +158,8 @@ impl State {
     pub fn snowflake(&mut self) -> u64 {
         self.counter += 1;
         let ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
-        // If the counter needs more than 12 bits, the id contains a later time.
+        // A large counter overflows into the time bits of the id, which only makes the id look
+        // newer.
         ((ms - 1_420_070_400_000) << 22) + self.counter
     }
 

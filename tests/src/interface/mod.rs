@@ -42,7 +42,7 @@ pub fn fill(label: &str) -> String {
     let label = label.to_lowercase();
     match label.contains("reason") || label.contains("why") {
         true => "because".into(),
-        // The only other form field asks for the name of the cluster.
+        // A form field that does not ask for a reason asks for the name of the cluster.
         false => "test".into(),
     }
 }

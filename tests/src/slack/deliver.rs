@@ -15,13 +15,13 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 /// What happened to an event, command or click.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// Time until Petrel acknowledged the delivery.
-    /// `None` if it took too long. The person then sees an error.
+    /// Time until Petrel acknowledged the delivery. `None` if Petrel was too slow, so that the
+    /// person sees an error.
     pub acknowledged: Option<Duration>,
     /// The content of the acknowledgement.
     pub said: Value,
-    /// Whether the delivery was lost, because of a fault or because Petrel was not running. Slack
-    /// itself would not know this.
+    /// Whether the delivery was lost, because of a fault or because Petrel was not running. Only
+    /// the simulation can know this.
     pub lost: bool,
 }
 

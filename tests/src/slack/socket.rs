@@ -84,7 +84,7 @@ impl Sockets {
         Some(acknowledged)
     }
 
-    /// Sends an order to the next socket in turn.
+    /// Passes an order to one of the open sockets, which are chosen in turn.
     fn route(&self, order: Order) -> Option<()> {
         let links = self.links.lock().expect("links");
         let turn = self.turn.fetch_add(1, Relaxed) as usize;

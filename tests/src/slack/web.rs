@@ -5,7 +5,7 @@ use super::conversation::{describe, history, visible};
 use super::request::{About, Answer, No, arguments, method, text};
 use super::state::{APP, APP_TOKEN, BOT, BOT_ID, BOT_TOKEN, State, TEAM};
 use super::{Call, Slack, files, post};
-use crate::fault::{Trouble, no_answer};
+use crate::fault::{PlatformFault, no_answer};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State as Shared};
@@ -23,9 +23,9 @@ pub(super) async fn call(
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
-    let trouble = slack.shared.faults.meet(&name);
+    let fault = slack.shared.faults.meet(&name);
     if let Some(response) =
-        trouble.and_then(|trouble| trouble.instead(json!({"ok": false, "error": "ratelimited"})))
+        fault.and_then(|fault| fault.instead(json!({"ok": false, "error": "ratelimited"})))
     {
         slack.note(&name, Err("(planned trouble)"));
         return response;
@@ -45,7 +45,7 @@ pub(super) async fn call(
     let answer = slack.answer(&name, &about, &arguments, token.as_deref(), &headers);
     slack.note(&name, answer.as_ref().map(|_| ()).map_err(|No(error, _)| *error));
     slack.shared.changed.notify_waiters();
-    if matches!(trouble, Some(Trouble::LoseAnswer)) {
+    if matches!(fault, Some(PlatformFault::LoseAnswer)) {
         return no_answer();
     }
     let granted = slack.lock().scopes.iter().cloned().collect::<Vec<_>>().join(",");

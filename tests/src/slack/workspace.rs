@@ -22,10 +22,10 @@ pub struct Rules {
     pub retries: [Duration; 3],
     /// Time from the announcement that a socket will close until it closes.
     pub warning: Duration,
-    /// Number of messages that are allowed at once in a channel.
-    /// After that, one per second is allowed.
+    /// Number of messages that Petrel may post to a channel in one burst. After the burst, Slack
+    /// allows one message per second.
     pub post_burst: f64,
-    /// The factor by which all rate limits are higher.
+    /// The factor by which the simulated rate limits exceed Slack's real ones.
     pub faster: f64,
 }
 
@@ -45,8 +45,8 @@ impl Default for Rules {
 }
 
 impl Rules {
-    /// Returns rules for tests on a busy machine: retries after 0.3, 3 and 10 s, rate limits 20
-    /// times as high, and 10 s for Petrel to react.
+    /// Returns Slack's behaviour adapted for tests on a busy machine: retries after 0.3, 3 and 10
+    /// s, rate limits 20 times as high, and 10 s for Petrel to react.
     pub fn compressed() -> Rules {
         Rules {
             acknowledge: Duration::from_secs(10),

@@ -216,8 +216,8 @@ async fn one_person_requests_another_approves_and_both_see_the_result() {
     let replicas = env.cluster.get("apps/v1", "Deployment", "checkout").await["spec"]["replicas"].clone();
     assert_eq!(replicas, 3);
 
-    // A phone shows the beginning of a long answer. Its menu scrolls to the entry of the current
-    // page.
+    // On a phone, the page shows the beginning of a long answer, and the menu scrolls to the entry
+    // of the current page.
     bob.type_line(&format!("describe deploy/checkout -n {}", env.cluster.namespace)).await;
     let begins = "const title = [...document.querySelectorAll('#messages h2')].pop(); \
         return title.textContent.startsWith('Deployment checkout') && title.getBoundingClientRect().top > 0";
@@ -246,7 +246,8 @@ async fn a_hidden_tab_counts_requests_and_notifies_people_who_want_that() {
     let env = Environment::with(1).await.expect("an environment");
     env.cluster.deployment("checkout", 2).await.expect("a deployment");
     bob.sign_in(&env.replicas[0].base, "bob").await;
-    // This permission applies to the site that the browser shows.
+    // Allow notifications after the sign-in, because the permission applies to the site that is
+    // open.
     bob.set("permissions", json!({"descriptor": {"name": "notifications"}, "state": "granted"})).await;
     let record = "window.told = []; const real = Notification; \
         window.Notification = class extends real { constructor(...all) { super(...all); told.push(all[0]); } }";
@@ -379,7 +380,7 @@ async fn a_manifest_is_written_with_the_keyboard() {
         env.cluster.deployment(name, 1).await.expect("a deployment");
     }
     ann.sign_in(base, "ann").await;
-    // Tab completes only what both names have in common.
+    // With two matching Deployments, Tab completes only the common prefix of their names.
     let line = ann.find("#line").await;
     wait::until("two completions", || async {
         line.clear().await.ok()?;

@@ -84,7 +84,7 @@ async fn shop(env: &Environment) {
     let cluster = &env.cluster;
     let resources = json!({"requests": {"cpu": "500m"}, "limits": {"cpu": "1"}});
     let template = json!({
-        // This load matches the target of the autoscaler, so the cluster changes nothing itself.
+        // This CPU usage matches the target of the autoscaler, so the autoscaler does not scale.
         "metadata": {"labels": {"app": "checkout"}, "annotations": {"practice.petrel.dev/cpu": "200m"}},
         "spec": {"containers": [{"name": "app", "image": "shop/app:1", "resources": resources}]},
     });

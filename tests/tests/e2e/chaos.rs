@@ -17,8 +17,8 @@ use tests::interface::{discord_request, fill, slack_request};
 use tests::slack::{self, Slack};
 use tests::{long, wait};
 
-/// Time that people wait before they send a command again. A delivery that failed according to the
-/// platform may still have arrived. If so, a new replica handles it within seconds.
+/// How long simulated people wait before they repeat a failed command. The command may have arrived
+/// despite the error, and a new replica then handles it within seconds.
 const LOOK: Duration = Duration::from_secs(30);
 const WITHIN: Duration = Duration::from_secs(400);
 

@@ -188,7 +188,8 @@ async fn the_notes_of_the_chart_lead_to_a_healed_release() {
     let config = home.join("petrel.toml");
     let (url, owner_url) = ledger::private::test_database("chart").await.expect("a database");
     let text = fs::read_to_string(&config).expect("the config");
-    // Write the database URL into the file, because the test cannot set the variable for it.
+    // Write the database URL into `petrel.toml`, because the test cannot pass it in an environment
+    // variable.
     fs::write(&config, text.replace("[database]", &format!("[database]\n  url = \"{url}\"")))
         .expect("the config");
     for command in ["migrate", "check"] {

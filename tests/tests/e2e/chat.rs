@@ -374,8 +374,8 @@ on! { api, Way::Api,
     a_hundred_clicks_make_one_decision,
 }
 
-// These interfaces differ only in how they receive commands and clicks, and in how they answer.
-// So they run fewer scenarios.
+// The console, Slack and Discord run fewer scenarios than the API, because they differ from it only
+// in how they receive commands and clicks, and in how they answer.
 macro_rules! on_a_screen {
     ($($interface:ident, $way:expr;)*) => {
         $(on! { $interface, $way,

@@ -30,7 +30,10 @@ async fn a_cluster_is_added_to_a_running_petrel_with_an_account_of_its_own() {
     let config = env.config().to_str().expect("a path");
     let arguments = ["prod-eu", "--context", "other", "--label", "region=eu", "--config", config];
     let said = add(&arguments, &other.kubeconfig).await;
-    assert!(!said.contains("not allowed"), "the account has every right that commands need: {said}");
+    assert!(
+        !said.contains("the new account may not"),
+        "the account has every right that commands need: {said}"
+    );
 
     let ann = tests::api::Api::new(&env.replicas[0].base, &token("ann"));
     let line = format!("get deploy -n {} -c prod-eu", other.namespace);
@@ -51,8 +54,8 @@ async fn a_cluster_is_added_to_a_running_petrel_with_an_account_of_its_own() {
     })
     .await;
 
-    // The command refuses if the chart's ConfigMap is missing, because then no Petrel is installed
-    // that would read the credentials.
+    // `cluster add` refuses if the chart's ConfigMap is missing, because then no Petrel is
+    // installed that would read the credentials.
     let mut petrel = Command::new(program("petrel"));
     petrel.args(["cluster", "add", "staging", "--context", "other", "--helm", "other"]);
     let refused = petrel.env("KUBECONFIG", &other.kubeconfig).output().await.expect("petrel");
@@ -70,7 +73,10 @@ async fn a_cluster_is_added_to_a_running_petrel_with_an_account_of_its_own() {
         &other.kubeconfig,
     )
     .await;
-    assert!(said.contains("petrel/petrel-clusters") && said.contains("not allowed to patch"), "{said}");
+    assert!(
+        said.contains("petrel/petrel-clusters") && said.contains("the new account may not patch"),
+        "{said}"
+    );
 }
 
 #[tokio::test]
@@ -94,5 +100,5 @@ async fn an_account_that_may_only_read_is_told_what_it_cannot_do() {
     assert!(said.contains("found the existing account"), "{said}");
     assert!(said.contains("kept its existing roles") && said.contains("patch deployments.apps"), "{said}");
     let said = add(&[&again[..], &["--replace-roles"]].concat(), &cluster.kubeconfig).await;
-    assert!(!said.contains("not allowed"), "{said}");
+    assert!(!said.contains("the new account may not"), "{said}");
 }

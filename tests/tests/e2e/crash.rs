@@ -49,9 +49,8 @@ async fn carry_through(ask: &Api, vote: &[Api], key: &str, line: &str) -> serde_
     .await
 }
 
-/// Runs a command several times: Petrel is killed once before and once after each commit that the
-/// command needs. Each step in `changes` must change the cluster exactly once. Returns the number
-/// of kills.
+/// Repeats a command, and kills Petrel once before and once after each of the command's commits.
+/// Each step in `changes` must change the cluster exactly once. Returns the number of kills.
 async fn die_everywhere(env: &mut Environment, changes: &[&str], line: impl Fn(usize) -> String) -> usize {
     let (ann, bob, cat) = (env.api("ann"), env.api("bob"), env.api("cat"));
     let before = env.proxy.seen();
@@ -102,7 +101,7 @@ async fn die_everywhere(env: &mut Environment, changes: &[&str], line: impl Fn(u
     deaths
 }
 
-/// The step with which most actions change the cluster.
+/// Most actions change the cluster in a single step, which has this name.
 const ONE: [&str; 1] = ["act/0"];
 
 async fn nothing_is_left_taken_and_the_record_is_whole(env: &Environment) {

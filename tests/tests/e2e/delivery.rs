@@ -5,11 +5,12 @@ use ledger::{PictureId, Place, StoredPicture};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tests::environment::{Environment, Inward, POLICY, Platforms};
-use tests::fault::Trouble;
+use tests::fault::PlatformFault;
 use tests::interface::{Interface, ViaDiscord, ViaSlack};
 use tests::{discord, slack, wait};
 
-const INVALID_BLOCKS: Trouble = Trouble::Refuse(200, r#"{"ok": false, "error": "invalid_blocks"}"#);
+const INVALID_BLOCKS: PlatformFault =
+    PlatformFault::Refuse(200, r#"{"ok": false, "error": "invalid_blocks"}"#);
 
 async fn environment(platforms: Platforms) -> Environment {
     let env = Environment::with_platforms(1, platforms).await.expect("an environment");
@@ -154,8 +155,8 @@ async fn only_the_person_who_asked_sees_a_private_answer_in_discord() {
     std::fs::write(env.folder().join("policy.toml"), policy).expect("the policy");
     env.start().await.expect("a replica");
     let (discord, ann, ops) = (env.discord(), discord::account("ann"), discord::channel_id("ops"));
-    // All three answers are private: the first is about Ann, the second is an error, and the third
-    // contains data that guests may not read.
+    // Only Ann may see these answers: `whoami` is about her, `get nonsense` is an error, and
+    // `get deploy` shows data that guests may not read.
     let lines = [("whoami", 4), ("get nonsense", 5), (&format!("get deploy{}", env.at()), 5)];
     for (count, (text, response)) in lines.into_iter().enumerate() {
         let outcome = discord.command(&ann, &ops, "petrel", line(text)).await;
@@ -191,13 +192,14 @@ async fn a_private_answer_to_a_mention_is_a_direct_message_if_the_person_accepts
 async fn a_late_acknowledgement_and_a_lost_answer_cause_no_second_message() {
     let env = environment(Platforms { discord: Some(Inward::Connection), ..Platforms::default() }).await;
     let (discord, ops) = (env.discord(), discord::channel_id("ops"));
-    let unknown = Trouble::Refuse(404, r#"{"code": 10015, "message": "Unknown Webhook"}"#);
+    let unknown = PlatformFault::Refuse(404, r#"{"code": 10015, "message": "Unknown Webhook"}"#);
     discord.faults().plan("PATCH /webhooks", unknown);
-    discord.faults().plan("PATCH /webhooks", Trouble::LoseAnswer);
+    discord.faults().plan("PATCH /webhooks", PlatformFault::LoseAnswer);
     ViaDiscord::new(discord, false).say("ann", &format!("get deploy{}", env.at())).await;
     let repeated = || async { (discord.faults().left() == 0).then_some(()) };
     wait::until("both faults", repeated).await;
-    // The first edit replaces "thinking...", which does not count as an earlier version.
+    // Wait for the second edit of the message. The first one replaces Discord's "thinking..."
+    // placeholder, and adds nothing to the message's history.
     let edited = || async { discord.messages(&ops)[0].before.first().map(|_| ()) };
     wait::until("the repeated edit", edited).await;
     assert_eq!(discord.messages(&ops).len(), 1);
@@ -213,18 +215,18 @@ async fn after_a_lost_answer_the_right_message_is_found_among_equal_ones() {
     let (discord, ops) = (env.discord(), discord::channel_id("ops"));
     let place = Place(format!("discord:{}:{ops}", discord::GUILD));
     let card = card("the same words", &Value::Null);
-    let troubles = [None, Some(Trouble::LoseAnswer), Some(Trouble::Status(502)), None];
-    for (index, trouble) in troubles.into_iter().enumerate() {
-        if let Some(trouble) = trouble {
-            discord.faults().plan("POST /channels", trouble);
-            discord.faults().plan("GET /channels", Trouble::Status(503));
+    let planned = [None, Some(PlatformFault::LoseAnswer), Some(PlatformFault::Status(502)), None];
+    for (index, fault) in planned.into_iter().enumerate() {
+        if let Some(fault) = fault {
+            discord.faults().plan("POST /channels", fault);
+            discord.faults().plan("GET /channels", PlatformFault::Status(503));
         }
         env.ledger.post(&index.to_string(), &place, None, &card).await.expect("a card");
         wait::until("the message", || async {
             let messages = discord.messages(&ops);
             // Petrel finds the message whose answer was lost, and edits it.
             let is_found =
-                !matches!(trouble, Some(Trouble::LoseAnswer)) || messages.get(index)?.edited_at.is_some();
+                !matches!(fault, Some(PlatformFault::LoseAnswer)) || messages.get(index)?.edited_at.is_some();
             (messages.len() > index && is_found).then_some(())
         })
         .await;

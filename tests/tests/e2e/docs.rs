@@ -6,8 +6,8 @@ fn root() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
 }
 
-/// Returns the source text for a test such as `ledger::chat::a_test`, and the name of the test.
-/// Unit tests can be in a module `tests` of their file, or in a separate file next to it.
+/// Finds a test such as `ledger::chat::a_test`. Returns the text of its source file and the name of
+/// its function.
 fn source(test: &str) -> Option<(String, &str)> {
     let (module, name) = test.rsplit_once("::")?;
     let (krate, module) = module.split_once("::")?;

@@ -82,7 +82,7 @@ async fn a_drill_is_reported_and_a_suite_fails_if_healing_gets_worse() {
     .await;
     assert_eq!(code, Some(0), "{said}\n{}", env.logs());
     assert!(
-        said.contains("by rule \"back\", verified after") && said.contains("1 of 1 drills as expected"),
+        said.contains("by rule \"back\", verified after") && said.contains("1 of 1 drills went as expected"),
         "{said}"
     );
 
@@ -102,7 +102,7 @@ async fn a_drill_is_reported_and_a_suite_fails_if_healing_gets_worse() {
     assert!(page.contains("<p>Healed in "), "{page}");
     assert!(console.page("/drills").await.expect("the list").contains(&format!("/drills/{id}")));
 
-    // The cooldown prevents a second repair so soon, so the suite must fail.
+    // The rule's cooldown prevents a second repair right after the first, so the suite must fail.
     let (code, said) = suite(
         &env,
         "[[drill]]\nfault = \"crash-loop\"\ntarget = \"deploy/checkout\"\nfor = \"6s\"\n\n\

@@ -219,8 +219,8 @@ async fn forged_large_and_invalid_alerts_are_refused_and_repeated_ones_ignored()
 #[tokio::test]
 async fn ten_thousand_alerts_make_few_incidents_and_no_automatic_changes() {
     let env = environment(2).await;
-    // The policy allows restarts of these workloads without approval.
-    // Two of them run on the healthy node.
+    // The policy would allow restarting these workloads without approval. According to the alerts,
+    // two of them run on the healthy node.
     for n in 0..5 {
         env.cluster.deployment(&format!("app-{n}"), 1).await.expect("a deployment");
     }
@@ -292,8 +292,8 @@ async fn ten_thousand_alerts_make_few_incidents_and_no_automatic_changes() {
     assert!(cards <= 50, "{cards} cards in the room");
 }
 
-/// The commits between an alert and its request. The test kills Petrel fewer than ten times,
-/// because a namespace allows only ten repairs per hour.
+/// The commits between an alert and its request, at which the test kills Petrel. Keep the total
+/// below ten kills, because a namespace allows only ten repairs per hour.
 const BOUNDARIES: [(&str, u32); 5] = [
     ("event.receive", 0),
     ("incident.fold", 0),

@@ -342,7 +342,8 @@ fn the_agents_of_log_patrol_and_the_api_server_may_always_connect() {
         let rules = &object["spec"]["ingress"];
         rules[0]["from"][1] == namespace && rules[1] == webhooks
     };
-    // The second setting enables the webhook for the API servers of other clusters.
+    // Two settings enable the webhook for operations: `operations.enabled`, and
+    // `config.operations.clusters` for the API servers of other clusters.
     for operations in ["operations: {enabled: true}", "config: {operations: {clusters: [other]}}"] {
         let from = "networkPolicy: {from: [{podSelector: {}}]}";
         let objects = helm.render(&format!("{{patrol: {{enabled: true}}, {operations}, {from}}}"));

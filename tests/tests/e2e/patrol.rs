@@ -135,7 +135,8 @@ async fn lines_in_a_log_open_an_incident_that_shows_them_even_if_the_agent_is_ki
 async fn a_line_becomes_an_incident_within_a_second_and_the_agent_needs_little_memory() {
     let mut node = Node::new().await;
     node.start_agent();
-    // The target is one second. On a busy machine, some attempts may take longer, but not all.
+    // A log line must become an incident within one second. On a busy machine, some attempts may
+    // take longer, but not all.
     let mut times = Vec::new();
     for pod in ["checkout-0", "cart-0", "search-0"] {
         node.pod = pod;

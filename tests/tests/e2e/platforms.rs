@@ -3,7 +3,7 @@
 use serde_json::json;
 use std::time::{Duration, Instant};
 use tests::environment::{Environment, Inward, Platforms};
-use tests::fault::Trouble;
+use tests::fault::PlatformFault;
 use tests::interface::{Interface, ViaDiscord, ViaSlack, discord_request, fill, slack_request};
 use tests::{discord, slack, wait};
 
@@ -41,7 +41,8 @@ async fn a_discord_thread_does_not_bypass_the_commands_of_its_channel() {
     assert!(discord.mention(&ann, &thread, "clusters").await);
     wait::until("two refusals", || async {
         let seen = discord.seen_by(&ann, &thread);
-        let refusals = seen.iter().filter(|one| one.content.read().contains("This thread takes no commands"));
+        let refusals =
+            seen.iter().filter(|one| one.content.read().contains("Commands are not allowed in this thread"));
         (refusals.count() == 2).then_some(())
     })
     .await;
@@ -197,8 +198,8 @@ async fn discords_session_is_resumed_if_possible_and_replaced_if_not() {
         })
         .await;
     };
-    // Petrel starts a new session after three short connections in a row have failed. To prevent
-    // that, put a request to reconnect between the failures. Such a request is not a failure.
+    // Put a request to reconnect between the failures, so that Petrel keeps its session. After
+    // three failed short connections in a row, it would start a new one.
     discord.drop_connections();
     heard(1).await;
     discord.ask_to_reconnect();
@@ -206,7 +207,7 @@ async fn discords_session_is_resumed_if_possible_and_replaced_if_not() {
     discord.close_connections(4_000);
     heard(3).await;
     let resumed = discord.resumes();
-    discord.faults().plan("heartbeat", Trouble::LoseAnswer);
+    discord.faults().plan("heartbeat", PlatformFault::LoseAnswer);
     wait::until("a new connection", || async { (discord.resumes() > resumed).then_some(()) }).await;
     heard(4).await;
     assert_eq!(discord.identifies(), identified, "Petrel resumes the session each time");
@@ -411,14 +412,17 @@ async fn checked(env: &Environment, what: &str) -> String {
 async fn petrel_check_says_what_is_missing_and_how_to_fix_it() {
     let mut env = Environment::among(Platforms::both(Inward::Connection)).await.expect("an environment");
     let mut said = vec![checked(&env, "before the first start").await];
+    let right = std::fs::read_to_string(env.config()).expect("the config");
+    // The bot is not in the guild 9. That must not prevent `/petrel` in the next guild.
+    std::fs::write(env.config(), right.replace("guilds = [", "guilds = [\"9\", ")).expect("the config");
     env.start().await.expect("a replica");
+    std::fs::write(env.config(), &right).expect("the config");
     said.push(checked(&env, "all as it should be").await);
     let mut check = tokio::process::Command::new(tests::process::program("petrel"));
     check.args(["check", "--config"]).arg(env.config());
     check.envs([("HTTP_PROXY", "http://127.0.0.1:9"), ("NO_PROXY", "example.org")]);
     let printed = String::from_utf8(check.output().await.expect("petrel check").stdout).expect("text");
     assert!(printed.contains("slack: the bot token belongs to"), "Slack needs no proxy: {printed}");
-    let right = std::fs::read_to_string(env.config()).expect("the config");
     let wrong = right
         .replace(&format!("application_id = \"{}\"", discord::APP), "application_id = \"1\"")
         .replace(&format!("guilds = [\"{}\"]", discord::GUILD), "guilds = [\"9\"]")

@@ -4,7 +4,7 @@ use serde_json::json;
 use std::{collections::BTreeSet, time::Duration};
 use tests::discord::{self, Discord};
 use tests::environment::{Environment, Inward, Platforms};
-use tests::fault::Trouble;
+use tests::fault::PlatformFault;
 use tests::interface::{Interface, ViaConsole, ViaDiscord, ViaSlack};
 use tests::slack::{self, Slack};
 use tests::wait;
@@ -189,8 +189,8 @@ async fn a_deleted_card_is_posted_again_once() {
 #[tokio::test]
 async fn a_card_is_not_posted_twice_if_the_answer_was_lost() {
     let rooms = Rooms::new(|_| {}).await;
-    rooms.slack().faults().plan("chat.postMessage", Trouble::LoseAnswer);
-    rooms.discord().faults().plan("POST /channels", Trouble::LoseAnswer);
+    rooms.slack().faults().plan("chat.postMessage", PlatformFault::LoseAnswer);
+    rooms.discord().faults().plan("POST /channels", PlatformFault::LoseAnswer);
     let id = rooms.env.api("ann").request_for(&format!("scale deploy/checkout 2{}", rooms.env.at())).await;
     rooms.slack.card_soon(&id).await;
     rooms.discord.card_soon(&id).await;
@@ -210,9 +210,9 @@ async fn a_card_is_not_posted_twice_if_the_answer_was_lost() {
 async fn requests_to_busy_platforms_are_repeated_after_the_requested_delay() {
     let rooms = Rooms::new(|_| {}).await;
     let delay = Duration::from_secs(2);
-    for trouble in [Trouble::TooMany(delay.as_secs()), Trouble::Status(503), Trouble::Break] {
-        rooms.slack().faults().plan("chat.", trouble);
-        rooms.discord().faults().plan("POST /channels", trouble);
+    for fault in [PlatformFault::TooMany(delay.as_secs()), PlatformFault::Status(503), PlatformFault::Break] {
+        rooms.slack().faults().plan("chat.", fault);
+        rooms.discord().faults().plan("POST /channels", fault);
     }
     let id = rooms.env.api("ann").request_for(&format!("scale deploy/checkout 2{}", rooms.env.at())).await;
     rooms.slack.card_soon(&id).await;

@@ -142,7 +142,7 @@ async fn an_upgrade_under_load_loses_nothing_and_shows_no_error() {
         env.start().await.expect("a replica of the new version");
     }
     *load.replicas.lock().expect("replicas") = bases(&env);
-    // Wait until the old replicas have handled their requests, as a load balancer would.
+    // Like a load balancer, let the old replicas finish their requests before they are stopped.
     load.goes_on(&mut tasks).await;
     for replica in &mut old {
         assert_eq!(replica.process.terminate().await, Some(0));

@@ -115,7 +115,7 @@ async fn no_problem_is_missed_when_watches_break_or_replicas_die() {
 
     // Another replica takes over the watch, and finds the problems that appeared meanwhile.
     env.replicas[0].process.kill().await;
-    // Try again, because the fault above may still be active.
+    // Try again, because the cluster may still simulate refused connections.
     wait::until("the cluster to accept the Deployment", || async { broken(&env, "later").await.ok() }).await;
     incident(&env, "later", "to open", is_open).await;
     env.replicas[1].process.kill().await;

@@ -82,9 +82,9 @@ pub fn read(listed: &str) -> Vec<ListedFile> {
     listed.lines().filter_map(line).collect()
 }
 
-/// Returns the files to change. Removals come first, because compressing needs space. Keeps the
-/// newest `keep` archives of each log. The archive that this rotation creates is one of them. If an
-/// application starts a new file each day, its newest file stays unchanged.
+/// Chooses the log files to remove and to rotate. Removals come first, because compressing needs
+/// space. Keeps the newest `keep` archives of each log, counting the new archive. If an application
+/// starts a new file each day, its newest file stays unchanged.
 pub fn choose(glob: &Glob, found: &[ListedFile], keep: usize) -> Vec<FileJob> {
     let mut families: BTreeMap<String, Vec<&ListedFile>> = BTreeMap::new();
     for file in found {

@@ -47,8 +47,8 @@ const DEFINITION: Definition = Definition {
         Parameter::option("container", Kind::Text, "Which container; needed if there are several"),
     ],
     example: "rotate-logs deploy/checkout /var/log/app/*.log --keep 7 -n shop -c prod-eu --why \"disk is full\"",
-    // Plans have a high risk, because files are lost. The definition still says medium, so that
-    // rules need no `verify`. The commands themselves report whether they worked.
+    // Declare medium risk, so that healing rules can use this action without `verify`: its commands
+    // report their own success. Each plan still has a high risk, because files are lost.
     risk: Risk::Medium,
     rights: &[
         (&[Get], &[DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, NODES]),
@@ -140,10 +140,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     Ok(Plan {
         diff,
         steps,
-        blast: Blast { pods: 0, of: places.len() as u32, notes, ..Blast::default() },
+        blast: BlastRadius { pods: 0, of: places.len() as u32, notes, ..BlastRadius::default() },
         // Removed and emptied files cannot be restored.
         risk: Risk::High,
-        // The commands themselves report whether they worked.
+        // The plan needs no conditions, because the rotation commands report whether they worked.
         verify: Verify { conditions: Vec::new(), within_s: WITHIN_S },
         ..subject.blank_plan(&context, summary)
     })
@@ -168,7 +168,7 @@ impl LogLocation {
                 CallError::Failed(message) => ClusterError::Command { message },
                 // The connection failed, so a later attempt can succeed.
                 CallError::NotSent(message) | CallError::Lost(message) => {
-                    ClusterError::Other { cluster: cluster.name().into(), message }
+                    ClusterError::Other { cluster: cluster.name().into(), message, status: None }
                 }
             });
         };

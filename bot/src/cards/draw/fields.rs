@@ -2,7 +2,8 @@
 
 use super::{state::temporary, time, title::image_change, upper};
 use crate::cards::{card::POINTS, visible::without_markup};
-use ledger::{Phase, PodChange, RequestState, RequestView, StepRecord, StepState, Verdict};
+use heal::react::rule_of;
+use ledger::{Phase, PodChange, Request, RequestState, RequestView, StepRecord, StepState, Verdict};
 use std::collections::BTreeSet;
 
 /// Diffs above this size in bytes get a warning, because chats show only a part of them.
@@ -14,9 +15,10 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     let (ask, plan, blast) = (&request.ask, &request.plan, &request.plan.blast);
     let impact = blast.words();
     let undo = if plan.undo.is_empty() { ", cannot be undone" } else { "" };
-    // Next to an incident, a bare number of pods would look like the size of the outage.
+    // Write "changes 3 pods", because on an incident's card "3 pods" would look like the size of
+    // the outage.
     let affects = if blast.pods > 0 && blast.change == PodChange::Replaced { "changes " } else { "" };
-    // These actions always have a high risk, however few pods they change.
+    // Explain why `rollback` and `set-image` have a high risk even if they change few pods.
     let is_release = matches!(plan.action.as_str(), "rollback" | "set-image");
     let because = if is_release { " (a different version can break the workload)" } else { "" };
     let mut all = vec![(POINTS[0], format!("{affects}{impact}, {} risk{because}{undo}", plan.risk))];
@@ -29,7 +31,8 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     let waits_until = run.and_then(|run| run.waits_until).filter(|_| temporary.is_none());
     let starts = match request.state {
         RequestState::Awaiting | RequestState::Planned => ask.not_before,
-        // A freeze can last longer than the approval. Then the request never starts.
+        // Show no start time if the approval expires before the wait ends, for example in a long
+        // freeze.
         RequestState::Approved => {
             waits_until.filter(|at| request.expires_at.is_none_or(|expires| expires > *at))
         }
@@ -37,16 +40,12 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     };
     all.extend(starts.map(|at| ("Starts", time(at))));
     all.extend(ask.why.as_deref().map(|why| ("Why", without_markup(why))));
-    let requester = match &ask.with_person {
-        Some(why) if ask.actor.is_agent() => format!("{}, {why}", ask.person),
-        _ => ask.person.to_string(),
-    };
-    all.push(("Requested by", requester));
+    all.push(("Requested by", requester(request)));
     all.extend(image_change(plan).map(|_| ("Change", upper(&plan.summary))));
     if !blast.budgets.is_empty() {
         all.push(("Disruption budgets", blast.budgets.join(", ")));
     }
-    // Skip the number of objects if the impact already names it.
+    // Skip a fact that only repeats the impact, such as the number of objects.
     let facts = blast.facts.iter().filter(|(_, value)| *value != impact);
     all.extend(facts.map(|(label, value)| (label.as_str(), value.clone())));
     let (label, at) = match request.state {
@@ -70,6 +69,18 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     ];
     all.extend(others.into_iter().filter_map(|(label, value)| Some((label, value?))));
     all.into_iter().map(|(label, value)| (label.to_string(), value)).collect()
+}
+
+/// Names who made a request. Explains the name if a healing rule or an AI agent made the request.
+pub fn requester(request: &Request) -> String {
+    let ask = &request.ask;
+    match (rule_of(request), &ask.with_person) {
+        (Some(rule), _) => {
+            format!("{}: Petrel proposed this by its rule “{}”", ask.person, without_markup(rule))
+        }
+        (None, Some(why)) if ask.actor.is_agent() => format!("{}, {why}", ask.person),
+        (None, _) => ask.person.to_string(),
+    }
 }
 
 /// Formats all votes, such as `bob approved: traffic is up; cat approved`.

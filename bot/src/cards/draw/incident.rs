@@ -1,7 +1,7 @@
 //! The card of an incident, and messages about incidents.
 
 use super::{badge, length, state::approved_by, time, title::title, upper};
-use crate::cards::visible::without_markup;
+use crate::cards::visible::{without_backticks, without_markup};
 use crate::{
     access::guard::{self, Guard},
     cards::card::{Button, Card, Code, FIX, LOG_OF, StepLine, Table, Tone},
@@ -30,11 +30,12 @@ pub fn incident(
     let place = incident.group.place();
     let since = incident.times.began;
     let fix = request.map(|view| (view.request.id, view.request.state));
-    let is_idle = incident.end.is_none() && handling.course.is_none();
-    // If a rule has already made a request, the reason why no further fix follows can describe the
-    // target of that request.
+    let is_idle = incident.end.is_none() && handling.execution.is_none();
+    // Put the reason why fixes stopped into a field that `Guard::fix` protects, because it can name
+    // the target of an earlier request.
     let reason = rests(handling).filter(|_| is_idle && (request.is_some() || handling.request.is_some()));
-    // The reason comes first, because rooms fold the fix and all fields after it.
+    // Put "Why fixes stopped" first, because rooms collapse the field "Fix" and all fields after
+    // it.
     let mut fields = Vec::from_iter(reason.map(|(_, why)| (FIX[1].to_string(), upper(why))));
     fields.extend(request.map(|view| fix_field(handling, view)));
     fields.extend([
@@ -56,11 +57,11 @@ pub fn incident(
         fields.push(("Escalated to".to_string(), to.clone()));
     }
     for evidence in handling.evidence.iter().skip(1).take(MAX_EVIDENCE) {
-        fields.push((upper(&without_markup(&evidence.title)), evidence.text.replace('`', "'")));
+        fields.push((upper(&without_markup(&evidence.title)), without_backticks(&evidence.text)));
     }
     let seen = handling.seen.as_ref();
     if let Some(reasons) = seen.map(|seen| &seen.reasons).filter(|reasons| !reasons.is_empty()) {
-        fields.push(("Kubernetes events".to_string(), reasons.join("\n").replace('`', "'")));
+        fields.push(("Kubernetes events".to_string(), without_backticks(&reasons.join("\n"))));
     }
     let log = seen.filter(|seen| !seen.log.is_empty());
     if let Some(pod) = log.and_then(|seen| seen.pod.as_deref()) {
@@ -93,8 +94,8 @@ pub fn incident(
     }
 }
 
-/// The permission to read why a step ended without a request. If its target is unknown, readers
-/// need the permission for all namespaces.
+/// Returns the permission to read why a healing rule could not create its request. If the target is
+/// unknown, readers need the permission for all namespaces.
 fn unplanned(incident: &Incident, handling: &Handling) -> Access {
     match &handling.unplanned {
         Some((action, target)) => guard::no_plan(action, target),
@@ -107,7 +108,8 @@ fn fix_field(handling: &Handling, view: &RequestView) -> (String, String) {
     let request = &view.request;
     let is_manual = handling.request != Some(request.id);
     let state = match request.state {
-        // Chats do not update this card when a manual fix ends.
+        // Omit the state of a running manual fix, because chats do not update this card when the
+        // fix ends.
         RequestState::Running | RequestState::Verifying if is_manual => String::new(),
         RequestState::Awaiting => ": needs approval".to_string(),
         state => format!(": {}", state.word()),
@@ -197,7 +199,7 @@ fn told(incident: &Incident, rule: &str, words: Option<&str>, labels: &BTreeMap<
     let place = incident.group.place();
     Card {
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
-        text: words.map(String::from),
+        text: words.map(without_backticks),
         footer: Some(format!("Rule \"{rule}\" · incident {}", incident.id.short())),
         link: Some(format!("/incidents/{}", incident.id)),
         guard: Guard::incident(&incident.group),
@@ -216,7 +218,7 @@ fn storm(cluster: &str, labels: &BTreeMap<String, String>, begins: bool) -> Card
         false => (
             Tone::Good,
             format!("The alert storm in {cluster} is over"),
-            "Policy decides again which fixes run without an approval.",
+            "Fixes that the policy allows run without an approval again.",
         ),
     };
     Card {
@@ -235,9 +237,11 @@ fn is_approved(fix: Fix) -> bool {
 }
 
 fn tone(incident: &Incident, handling: &Handling, fix: Fix) -> Tone {
-    match (&incident.end, &handling.course) {
+    match (&incident.end, &handling.execution) {
         (Some(_), _) => Tone::Good,
-        (None, Some(course)) if matches!(course.task, Task::Ask { .. }) && !is_approved(fix) => Tone::Waiting,
+        (None, Some(execution)) if matches!(execution.task, Task::Ask { .. }) && !is_approved(fix) => {
+            Tone::Waiting
+        }
         (None, Some(_)) => Tone::Working,
         (None, None) if incident.attended_by().is_some() => Tone::Working,
         (None, None) if incident.escalated.is_some() => Tone::Urgent,
@@ -251,21 +255,21 @@ pub fn end(end: &End) -> String {
         End::Healed { .. } => "Healed".into(),
         End::TakenOver { by } => format!("Resolved after takeover by {by}"),
         End::Escalated { .. } => "Resolved after escalation".into(),
-        // The cause is unknown: a person, the cluster itself, or Petrel undoing a change.
+        // Petrel does not know what resolved the incident: a person, the cluster, or an undo.
         End::Itself => "Resolved".into(),
     }
 }
 
 fn status(incident: &Incident, handling: &Handling, fix: Fix) -> String {
     let times = &incident.times;
-    match (&incident.end, incident.attended_by(), &handling.course) {
+    match (&incident.end, incident.attended_by(), &handling.execution) {
         (Some(end @ End::Healed { .. }), ..) => {
             let lasted = times.recovered.map(|at| at.duration_since(times.began).as_secs());
             format!("{} in {}", self::end(end), length(lasted.unwrap_or_default()))
         }
         (Some(end), ..) => self::end(end),
         (_, Some(by), _) => format!("Taken over by {by}"),
-        (.., Some(course)) => match course.task {
+        (.., Some(execution)) => match execution.task {
             Task::Ask { .. } if matches!(fix, Some((_, RequestState::Awaiting))) => "Needs approval".into(),
             Task::Ask { .. } if !is_approved(fix) => "Fix requested".into(),
             Task::Verify { .. } => "Verifying".into(),
@@ -276,8 +280,7 @@ fn status(incident: &Incident, handling: &Handling, fix: Fix) -> String {
     }
 }
 
-/// Returns the tone and status of an incident in lists. Lists do not load the fix's request, so
-/// they pass only `needs_approval`.
+/// Returns the tone and status of an incident in lists, without loading the request of its fix.
 pub fn standing(incident: &Incident, handling: &Handling, needs_approval: bool) -> (Tone, String) {
     let state = if needs_approval { RequestState::Awaiting } else { RequestState::Running };
     let fix = handling.request.map(|request| (request, state));
@@ -290,12 +293,12 @@ fn text(incident: &Incident, handling: &Handling, fix: Fix, has_reason_field: bo
         .first()
         .filter(|evidence| !evidence.link)
         .map(|evidence| without_markup(&evidence.text));
-    let healing = match (&incident.end, &handling.course) {
+    let healing = match (&incident.end, &handling.execution) {
         (Some(_), _) => None,
-        (_, Some(course)) if matches!(fix, Some((_, RequestState::Awaiting))) => {
-            Some(format!("Rule \"{}\" proposes a fix. It starts after an approval.", course.rule))
+        (_, Some(execution)) if matches!(fix, Some((_, RequestState::Awaiting))) => {
+            Some(format!("Rule \"{}\" proposes a fix. It starts after an approval.", execution.rule))
         }
-        (_, Some(course)) => Some(format!("Rule \"{}\" is running.", course.rule)),
+        (_, Some(execution)) => Some(format!("Rule \"{}\" is running.", execution.rule)),
         (None, None) => rests(handling).map(|(words, why)| match has_reason_field {
             true => format!("{words}."),
             false => format!("{words}: {why}."),
@@ -304,14 +307,14 @@ fn text(incident: &Incident, handling: &Handling, fix: Fix, has_reason_field: bo
     let inherited =
         incident.taken.as_ref().filter(|_| incident.end.is_none() && incident.attended_by().is_none());
     let inherited = inherited.map(|(by, _)| {
-        format!("This came back after {by} took over. Rules change nothing until somebody hands it back.")
+        format!("The problem returned after {by} took over. Automatic fixes stay off until somebody hands the incident back.")
     });
     let lines: Vec<String> = summary.into_iter().chain(inherited).chain(healing).collect();
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
-/// Returns the reason why no rule acts, after a heading. The reason can quote the result of a fix,
-/// which some readers of the incident may not see.
+/// Returns a heading and the reason why no healing rule acts. The reason can quote the result of a
+/// fix, which some readers of the incident may not see.
 fn rests(handling: &Handling) -> Option<(&'static str, &str)> {
     match (&handling.rests, &handling.note) {
         (Some(rests), _) => Some(("No more automatic fixes", rests)),
@@ -340,7 +343,7 @@ fn buttons(incident: &Incident) -> Vec<Button> {
     if incident.end.is_some() {
         return vec![details];
     }
-    // Show both buttons if the takeover was inherited from an earlier incident.
+    // Show both "Take over" and "Hand back" if the takeover was inherited from an earlier incident.
     let take = incident.attended_by().is_none().then(|| Button::new("take", "Take over", "plain"));
     let back = incident.taken.is_some().then(|| Button::new("give-back", "Hand back", "plain"));
     take.into_iter()

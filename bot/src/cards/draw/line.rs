@@ -8,12 +8,18 @@ use super::{
 };
 use crate::{
     access::guard::Guard,
-    cards::card::{Card, Tone},
+    cards::{
+        card::{Card, Tone},
+        visible::without_backticks,
+    },
 };
 use heal::incident::{End, Incident};
 use jiff::Timestamp;
 use ledger::{Request, RequestState, RequestView};
 use std::collections::BTreeMap;
+
+/// Separates the change from its result in a title.
+const BEFORE_RESULT: &str = ": ";
 
 pub fn result(view: &RequestView, labels: &BTreeMap<String, String>) -> Card {
     let request = &view.request;
@@ -45,8 +51,7 @@ fn with_reason(request: &Request) -> (String, Option<String>) {
     }
 }
 
-/// Announces that a card already in the room needs an approval, because it now shows a new plan or
-/// a new request.
+/// Announces that an earlier card in the room now shows a new plan or request that needs approval.
 pub fn needs_approval(request: &Request, labels: &BTreeMap<String, String>) -> Card {
     let says =
         if request.revision > 1 { "the plan has changed and needs approval" } else { "needs approval" };
@@ -71,9 +76,10 @@ pub fn decided(request: &Request, labels: &BTreeMap<String, String>) -> Card {
     about(request, labels, tone, says)
 }
 
-/// A message that a runbook posts.
-pub fn told(request: &Request, labels: &BTreeMap<String, String>, text: String) -> Card {
-    Card { title: title(request), text: Some(text), ..about(request, labels, Tone::Neutral, "") }
+/// A message that a runbook posts. It can contain values from the cluster.
+pub fn told(request: &Request, labels: &BTreeMap<String, String>, text: &str) -> Card {
+    let text = Some(without_backticks(text));
+    Card { title: title(request), text, ..about(request, labels, Tone::Neutral, "") }
 }
 
 fn about(request: &Request, labels: &BTreeMap<String, String>, tone: Tone, says: &str) -> Card {
@@ -81,8 +87,14 @@ fn about(request: &Request, labels: &BTreeMap<String, String>, tone: Tone, says:
         cluster: Some(badge(&request.plan.target.cluster, labels)),
         link: Some(format!("/requests/{}", request.id)),
         guard: Guard::request(request),
-        ..Card::titled(tone, format!("{}: {says}", title(request)))
+        ..Card::titled(tone, format!("{}{BEFORE_RESULT}{says}", title(request)))
     }
+}
+
+/// Splits the title of a one-line card into the change and its result, without the approvers.
+pub fn split_title(title: &str) -> Option<(&str, &str)> {
+    let (change, result) = title.rsplit_once(BEFORE_RESULT)?;
+    Some((change, result.split(", ").next().unwrap_or_default()))
 }
 
 /// Reports how an incident ended. `fix` is the request that healed it. Returns `None` if the

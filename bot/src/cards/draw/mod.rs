@@ -10,8 +10,9 @@ mod steps;
 mod text;
 mod title;
 
+pub use fields::requester;
 pub use incident::{end as incident_end, incident, incident_details, notice, standing};
-pub use line::{decided, ending, needs_approval, not_paged, recovery, result, told};
+pub use line::{decided, ending, needs_approval, not_paged, recovery, result, split_title, told};
 pub use request::{alarm, details, plain_value, question, request};
 pub use state::{approved_by, cancelled_by, is_not_undone, request_tone};
 pub use steps::step;
@@ -68,8 +69,8 @@ pub fn refusal(refusal: &Refusal) -> Card {
     Card { text: Some(refusal.to_string()), ..Card::titled(Tone::Bad, title) }
 }
 
-/// Draws a refused click. If only the cluster's name was wrong, the card repeats the button,
-/// because some platforms have closed the form.
+/// Draws the refusal of a click. If the person mistyped the cluster's name, the card has a new
+/// "Approve" button to try again, because some platforms have already closed the form.
 pub fn refused_click(refusal: &Refusal, request: RequestId, digest: &str) -> Card {
     let card = self::refusal(refusal);
     let Refusal::TypeCluster { cluster } = refusal else { return card };
@@ -129,7 +130,7 @@ fn tail(text: &str) -> String {
 }
 
 /// Formats a number with its noun, such as `1 pod` or `3 pods`.
-fn count(n: impl Into<u64>, one: &str) -> String {
+pub(crate) fn count(n: impl Into<u64>, one: &str) -> String {
     match n.into() {
         1 => format!("1 {one}"),
         n => format!("{n} {one}s"),

@@ -1,19 +1,19 @@
 //! Describes the state of a request and what to do next.
 
 use super::{count, identity, upper};
-use crate::cards::card::Tone;
-use actions::shorten::cut;
+use crate::cards::{card::Tone, visible::without_backticks};
+use actions::{runner::main_reasons, shorten::cut};
 use jiff::Timestamp;
 use ledger::{
-    Actor, Asks, Decision, NOT_UNDONE_YET, Quorum, Request, RequestState, RequestView, RunQuestion, Tally,
-    Verdict, tally,
+    Actor, Asks, CANCELLED_BY, Decision, NOT_UNDONE_YET, Quorum, Request, RequestState, RequestView,
+    RunFailure, RunQuestion, Tally, Verdict, tally,
 };
 
 /// Maximum length of each reason on the card of a failed verification, in characters.
 const REASON: usize = 200;
 
-/// Whether a request has expired. An expired request cannot run (G2), even before a worker stores
-/// this.
+/// Whether a request has expired, even if no worker has stored that state yet. An expired request
+/// cannot run (G2).
 pub(super) fn is_past_time(request: &Request, now: Timestamp) -> bool {
     let open = matches!(request.state, RequestState::Awaiting | RequestState::Approved);
     open && request.expires_at.is_some_and(|at| at <= now)
@@ -86,7 +86,7 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
         .note()
         .map(|note| format!("{}. ", upper(without_console(&note).trim_end_matches('.'))))
         .unwrap_or_default();
-    let progress = || view.run.as_ref().and_then(|run| run.progress.clone());
+    let progress = || view.run.as_ref().and_then(|run| run.progress.as_deref()).map(without_backticks);
     if past_time {
         let why = match request.state {
             RequestState::Approved => "The approval expired before the change could start.",
@@ -115,8 +115,8 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
         RequestState::Approved if waits(view) => note,
         RequestState::Approved => format!("{note}Starts in a moment."),
         RequestState::Running | RequestState::Verifying => match (&request.cancel, view.asks()) {
-            (_, Some(asked)) => question_text(asked),
-            // Show a failing undo also after somebody has ended the change early.
+            (_, Some(asked)) => without_backticks(&question_text(asked)),
+            // Report a failing undo even if somebody has cancelled the temporary change.
             _ if progress().is_some_and(|line| line.starts_with(NOT_UNDONE_YET)) => {
                 progress().unwrap_or_default()
             }
@@ -149,44 +149,48 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }
 
-/// Says who has cancelled a request that still runs, and why. Prefers the request's note, because
-/// `by` is an identity and not the person's name. Ignores the note if the cancellation has no valid
+/// Says who has cancelled a running request, and why. Prefers the request's note, which has the
+/// person's name instead of their identity. Ignores the note if the cancellation has no valid
 /// signature (G10).
 pub fn cancelled_by(request: &Request, by: &Actor) -> String {
-    match note(request).filter(|note| by.kind() != "database" && note.starts_with("cancelled by ")) {
+    match note(request).filter(|note| by.kind() != "database" && note.starts_with(CANCELLED_BY)) {
         Some(note) => upper(note.trim_end_matches('.')),
         None => format!("Cancelled by {}", identity(by)),
     }
 }
 
-/// Whether Petrel gave up the undo of a temporary change or a drill. Such a request gets the state
-/// `Unknown`, so that Petrel alerts people.
+/// Whether Petrel gave up an undo.
 pub fn is_not_undone(request: &Request) -> bool {
-    request.state == RequestState::Unknown
-        && request.note.as_deref().is_some_and(|note| note.contains(". Not undone: "))
+    request.failure == Some(RunFailure::UndoFailed)
 }
 
 /// Returns the runner's whole report if a request ended because its verification failed.
 pub(super) fn failed_verification(request: &Request) -> Option<&str> {
-    let has_failed = matches!(request.state, RequestState::Failed | RequestState::RolledBack);
-    request.note.as_deref().filter(|note| has_failed && note.starts_with("verification "))
+    match request.failure? {
+        RunFailure::Unverified | RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy => {
+            request.note.as_deref()
+        }
+        RunFailure::UndoFailed => None,
+    }
 }
 
 /// Summarizes the report of a failed verification: the outcome and the next step, then the reasons.
 fn summary(request: &Request, report: &str) -> String {
-    let outcome = match request.state {
-        RequestState::RolledBack if report.contains("Undone, but") => {
+    let outcome = match request.failure {
+        Some(RunFailure::UnverifiedUnhealthy) => {
             "and was undone, but a problem remains: check the target now"
         }
-        RequestState::RolledBack => "and was undone: fix the cause before you try again",
+        Some(RunFailure::UnverifiedUndone) => "and was undone: fix the cause before you try again",
         _ => "and may still be in effect: check the target now",
     };
-    let reasons = ["verification ", "The cluster says", "Not undone"].into_iter().filter_map(|start| {
-        let reason = report.split(". ").find(|sentence| sentence.starts_with(start))?;
-        Some(upper(&cut(&format!("{}.", reason.trim_end_matches('.')), REASON)))
-    });
+    let reasons =
+        main_reasons(report).map(|reason| upper(&cut(&format!("{}.", reason.trim_end_matches('.')), REASON)));
     let reasons = reasons.collect::<Vec<_>>().join("\n");
-    format!("The change failed its check {outcome}.\n{reasons}")
+    let before = match request.plan.blast.was_failing() {
+        true => "Pods were already failing before this change, so it is probably not the cause. ",
+        false => "",
+    };
+    format!("{before}The change failed its check {outcome}.\n{reasons}")
 }
 
 /// Describes the decision that a started run needs. The buttons of the card are the possible

@@ -43,7 +43,8 @@ pub(super) fn steps(view: &RequestView) -> Vec<StepLine> {
     };
     // Runbook plans have no final check, because their steps contain the checks.
     if !request.plan.verify.conditions.is_empty() {
-        // After a success, the time limit would read like the duration of the check.
+        // Omit the time limit of a passed check, because readers would mistake it for the check's
+        // duration.
         let text = match verify {
             "done" => format!("check: {}", words::conditions(&plan.verify.conditions, &plan.target)),
             _ => format!("check: {}", checks(plan)),

@@ -16,8 +16,8 @@ pub fn title(request: &Request) -> String {
 
 /// Returns the change of versions if the plan replaces one image, or `None` for other plans.
 pub(super) fn image_change(plan: &MaskedPlan) -> Option<String> {
-    // Do not present a drill as an update. Also skip runbooks that change several objects, because
-    // the image may not belong to the target.
+    // Describe no image change for a drill, which is not an update. Skip plans that change several
+    // objects too, because the image may not belong to the target.
     if plan.fault().is_some() || plan.flow.each || plan.changed().len() > 1 {
         return None;
     }

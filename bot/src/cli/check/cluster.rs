@@ -35,7 +35,7 @@ pub async fn check(config: &Config, report: &mut CheckReport) {
     for health in clusters.health().await {
         let what = format!("cluster {}", health.name);
         match (&health.version, &health.trouble) {
-            (Some(version), None) => {
+            (Some(version), _) if health.is_usable() => {
                 let nodes = health.nodes.map(|(ready, all)| format!(", {ready} of {all} nodes ready"));
                 let latency = health.latency_ms.map(|ms| format!(", answers in {ms} ms"));
                 let (latency, nodes) = (latency.unwrap_or_default(), nodes.unwrap_or_default());
@@ -102,7 +102,10 @@ async fn prometheus(cluster: &Cluster, report: &mut CheckReport) {
     match prometheus.look(Timestamp::now()).await {
         Ok(look) if look.missing.is_empty() => {
             let latency = look.latency.as_millis();
-            report.ok(&what, &format!("answers in {latency} ms, has usage and requests of containers"));
+            report.ok(
+                &what,
+                &format!("answers in {latency} ms, has metrics for the usage and requests of containers"),
+            );
         }
         Ok(look) => {
             let missing: Vec<String> =

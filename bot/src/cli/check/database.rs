@@ -51,11 +51,11 @@ async fn look(ledger: &Ledger, report: &mut CheckReport) -> Result<(), LedgerErr
     }
     let rights = ledger.rights_on_record().await?;
     if rights.is_empty() {
-        report.ok("audit log", "the serving role can append to it and not change it");
+        report.ok("audit log", "Petrel's database role can add entries, but cannot change them");
     } else {
         report.error(
             "audit log",
-            &format!("the serving role has rights to change the audit log: {}", rights.join(", ")),
+            &format!("Petrel's database role has rights to change the audit log: {}", rights.join(", ")),
             "use a role in [database] url that does not own the schema, and run `petrel migrate` again",
         );
     }

@@ -47,7 +47,11 @@ pub async fn check(file: &Path) -> Result<ExitCode> {
         certificates("external metrics", &external.tls, &found, "docs/METRICS.md", &mut report);
         if external.allowed_names.is_empty() {
             let fix = "add the front proxy's name to allowed_names, unless the CA signs only that proxy";
-            report.warn("external metrics", "every certificate of client_ca_file is accepted", fix);
+            report.warn(
+                "external metrics",
+                "Petrel accepts every client certificate that the CA in client_ca_file has signed",
+                fix,
+            );
         }
     }
     if let Some(operations) = &config.operations {
@@ -149,7 +153,7 @@ fn healing(config: &Config, report: &mut CheckReport) {
     if config.intakes.is_empty() && !config.clusters.iter().any(|cluster| cluster.watch) {
         report.warn(
             "intake",
-            "there are rules, but nothing sends events",
+            "healing rules exist, but no source sends them alerts or events",
             "add an [[intake]], or watch = true to a [[cluster]]",
         );
     }

@@ -15,7 +15,7 @@ pub fn check(config: &Config, report: &mut CheckReport) {
             return report.error("policy", &error.to_string(), fix);
         }
     };
-    // Machines have no Kubernetes user, so they do not count.
+    // Count only people. `kubernetes_users` leaves out machines.
     let (file, count) = (config.policy.display(), policy.kubernetes_users().len());
     let people = if count == 1 { "person" } else { "people" };
     report.ok("policy", &format!("{file}, version {}, {count} {people}", policy.version()));
@@ -86,7 +86,7 @@ fn readers(config: &Config, policy: &Policy, report: &CheckReport) {
             let may_read = |who| policy.may_query(who, &access, &cluster.labels, Timestamp::now()).is_ok();
             if let Some(who) = readers.iter().find(|who| !may_read(who)) {
                 let text = format!(
-                    "it shows only the titles of requests on {}, because policy does not let {} read them",
+                    "the room shows only the titles of requests on {}, because policy does not let {} read them",
                     cluster.name, who.person
                 );
                 report.warn(&what, &text, "list the people in this room with `groups`");

@@ -40,7 +40,7 @@ pub fn translate(text: &str) -> Result<Translated, String> {
     let is_filtered = |source: &Plugin| source.config["namespaces"]["include"] != json!([".*"]);
     if sources.iter().any(|source| source.name == "kubernetes" && is_filtered(source)) {
         to_do.push(
-            "Petrel reports problems of all namespaces. A rule with action = \"query\" can hide some.".into(),
+            "Petrel reports problems of all namespaces. To hide some, add a policy rule with action = \"query\".".into(),
         );
     }
     let executors: Vec<Plugin> = plugins(&from["executors"]).collect();
@@ -120,8 +120,8 @@ fn platforms(communications: &Value) -> impl Iterator<Item = (&String, &Value)> 
     groups.filter_map(Value::as_object).flatten().filter(|(_, platform)| platform["enabled"] == true)
 }
 
-/// Whether the Kubernetes groups of a plugin may change objects. `rbac` is the value from the Helm
-/// chart, which allows only reading by default.
+/// Whether a Botkube plugin may change objects through its Kubernetes groups. `rbac` is the value
+/// of that name in Botkube's Helm chart.
 fn changes(rbac: &Value, context: &Value) -> bool {
     let groups = rbac["groups"].as_array().into_iter().flatten();
     let mine = context["group"]["static"]["values"].as_array().cloned().unwrap_or_default();
@@ -140,7 +140,7 @@ fn room(is_slack: bool, channel: &Value, to_do: &mut Vec<String>) -> Value {
         true => (format!("slack:WORKSPACE:{id}"), "the ids of the workspace and the channel"),
         false => (format!("discord:SERVER:{id}"), "the id of the server"),
     };
-    to_do.push(format!("In petrel.toml, put {what} into the place {place} (channel {called})."));
+    to_do.push(format!("In petrel.toml, fill in {what} in {place} (channel {called})."));
     json!({ "place": place })
 }
 

@@ -121,6 +121,6 @@ fn without_huge_pages() {
         && let Ok(program) = std::env::current_exe()
     {
         let error = process::Command::new(program).args(std::env::args_os().skip(1)).exec();
-        tracing::warn!(%error, "cannot start again without huge pages; the agent needs more memory");
+        tracing::warn!(%error, "cannot restart with huge pages turned off; the agent continues, but uses more memory");
     }
 }

@@ -16,8 +16,8 @@ use std::{
 
 pub struct RuleFolder {
     path: PathBuf,
-    /// The files as the last check read them. The agent loads files only if two checks in a row
-    /// read the same content, so that it never loads a half-written file.
+    /// The rule files from the last check. The agent loads files only if two checks in a row read
+    /// the same content, so that it never loads a half-written file.
     seen: Result<Vec<RuleFile>, String>,
     /// The files of the last attempt to load rules.
     tried: Result<Vec<RuleFile>, String>,
@@ -102,7 +102,8 @@ mod tests {
         write("log \"b\" { match \"x\" }", 0o666);
         assert!(names().is_empty());
         write("log \"b\" { match \"x\" }", 0o644);
-        // Only root can change the owner of a file.
+        // Test a file of another user only when running as root, because only root can change the
+        // owner.
         if chown(&file, Some(65_534), None).is_ok() {
             assert!(names().is_empty());
             chown(&file, Some(0), None).unwrap();

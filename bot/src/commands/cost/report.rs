@@ -46,9 +46,9 @@ impl Usage {
 #[derive(Clone, Debug, Default, PartialEq)]
 struct ResourceSum {
     requested: f64,
-    /// `None` if no pod has data.
+    /// The measured usage of all pods, or `None` if no pod has data.
     used: Option<f64>,
-    /// A pod without a forecast counts as needing its requests.
+    /// The forecast need of all pods. For a pod without a forecast, its resource request is used.
     needed: f64,
 }
 
@@ -280,7 +280,9 @@ impl Costs<'_> {
         let text = match sums.iter().any(|(_, sum)| knows_savings(sum)) {
             true => {
                 let not_needed = total(|sum| sum.unneeded + sum.idle_disks);
-                format!("{not_needed} of this cost is for unneeded resource requests and unused disks.")
+                format!(
+                    "You could save {not_needed} per month by lowering resource requests and deleting unused disks."
+                )
             }
             false => "Petrel needs one day of usage data to estimate savings.".into(),
         };

@@ -49,7 +49,7 @@ pub fn at(purpose: &str) -> Arg {
 }
 
 pub fn why() -> Arg {
-    option(WHY, "REASON", "Why; shown to approvers and kept in the audit log")
+    option(WHY, "REASON", "The reason; shown to approvers and kept in the audit log")
 }
 
 /// Checks the name of a namespace, which is an RFC 1123 label.

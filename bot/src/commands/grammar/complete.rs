@@ -2,7 +2,7 @@
 
 use super::ParseContext;
 use super::arguments::{CLUSTER, NAMESPACE};
-use super::habit::translate_word;
+use super::kubectl::translate_word;
 use super::split::split;
 use super::tree::{entries, named, tree};
 use actions::{catalogue::action, cluster::by_word};
@@ -11,8 +11,8 @@ use clap::{Arg, ArgAction};
 #[derive(Clone, Debug, Default)]
 pub struct CompletionNames {
     pub namespaces: Vec<String>,
-    /// Targets such as `deploy/checkout`. Objects in another place include the missing options, as
-    /// in `deploy/checkout -n shop -c staging`.
+    /// Known targets for completion, such as `deploy/checkout`. Those in another cluster or
+    /// namespace include the needed options, as in `deploy/checkout -n shop -c staging`.
     pub targets: Vec<String>,
 }
 
@@ -57,7 +57,7 @@ pub fn complete(
     };
     let (mut fitting, others): (Vec<String>, Vec<String>) = candidates.into_iter().partition(continues);
     fitting.extend(others.into_iter().filter(is_name));
-    // Offer Petrel's command for a first word such as `status`.
+    // If no command matches the first word, suggest Petrel's equivalent of a word such as `status`.
     if words.is_empty() && fitting.is_empty() {
         fitting.extend(translate_word(&current).map(|texts| texts.join(" ")));
     }
@@ -95,7 +95,7 @@ fn of_command(
     let mut position = 0;
     let name = command.get_name();
     let whole = words.iter().position(|word| *word == name);
-    // People can type the command's name as two words.
+    // Skip the command's name, which can be typed as two words, such as `kafka scale-out`.
     let mut skip = whole
         .map_or_else(|| 1 + words.iter().position(|word| name.ends_with(word)).unwrap_or(0), |at| at + 1);
     while let Some(word) = words.get(skip) {

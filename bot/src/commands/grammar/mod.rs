@@ -5,26 +5,26 @@ mod arguments;
 mod complete;
 mod definitions;
 mod form;
-mod habit;
+mod kubectl;
 mod moved;
 mod own;
 mod print;
 mod reference;
 mod split;
 mod tree;
-mod wrong;
+mod usage_error;
 
 pub(crate) use arguments::{AT, CLUSTER, DRY_RUN, NAMESPACE, WHY};
 pub use complete::{CompletionNames, complete};
 pub use form::{Field, Takes, fields, line};
-pub use habit::ignored;
+pub use kubectl::ignored;
 pub use moved::{moved, object};
 pub use own::{OwnCommand, of_button};
 pub use reference::{Described, command_help, described, overview, reference, summary};
 pub use split::{MAX_COMMAND_CHARS, bare, join};
 pub use tree::is_command;
 pub(crate) use tree::{BREAK_GLASS, RUNBOOKS};
-pub use wrong::send_instead;
+pub use usage_error::send_instead;
 
 use crate::cards::{Button, Card};
 use actions::similar::nearest;
@@ -35,14 +35,14 @@ use ledger::Target;
 use serde_json::Value;
 use split::{Word, split};
 use tree::{CommandEntry, entry, joined, named, tree};
-use wrong::{Lacks, Wrong};
+use usage_error::{MissingPart, UsageError};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ParseContext<'a> {
     /// The clusters that the person may see. Error messages and completion use them.
     pub clusters: &'a [String],
-    /// Clusters that the person may not see in lists. The parser accepts their names, so that
-    /// policy can explain its refusal.
+    /// Clusters that are hidden from the person's lists. The parser still accepts their names, so
+    /// that the policy can explain its refusal.
     pub hidden: &'a [String],
     /// The cluster for commands without `-c`.
     pub cluster: Option<&'a str>,
@@ -127,12 +127,12 @@ const MAX_CORRECTIONS: u8 = 5;
 /// Parses a command. The error is a card that points at the wrong word.
 pub fn parse(text: &str, context: &ParseContext<'_>) -> Result<ParsedCommand, Box<Card>> {
     let (text, file) = attached(text);
-    let words = split(text).map_err(|error| Box::new(wrong::unreadable(text, &error)))?;
-    let words = habit::accept(words);
+    let words = split(text).map_err(|error| Box::new(usage_error::unreadable(text, &error)))?;
+    let words = kubectl::accept(words);
     understand(&words, file, context).map_err(|failed| {
         Box::new(match failed {
             ParseFailure::Help(topic) => command_help(topic.as_deref()),
-            ParseFailure::Wrong(wrong) => {
+            ParseFailure::Usage(wrong) => {
                 // Do not offer the corrected command as a button, because a button cannot send the
                 // file.
                 let instead = match file {
@@ -146,18 +146,18 @@ pub fn parse(text: &str, context: &ParseContext<'_>) -> Result<ParsedCommand, Bo
 }
 
 /// Returns a button with the corrected command, if all its mistakes can be corrected.
-fn instead(wrong: &Wrong, line: &str, context: &ParseContext<'_>, left: u8) -> Option<Button> {
+fn instead(wrong: &UsageError, line: &str, context: &ParseContext<'_>, left: u8) -> Option<Button> {
     let Some(texts) = wrong.corrected.as_ref().filter(|_| left > 0) else {
         let is_corrected = left < MAX_CORRECTIONS;
         return match wrong.lacks? {
-            Lacks::Reason => Some(send_instead(line.into(), true)),
-            Lacks::Place => is_corrected.then(|| send_instead(line.into(), false)),
+            MissingPart::Reason => Some(send_instead(line.into(), true)),
+            MissingPart::Place => is_corrected.then(|| send_instead(line.into(), false)),
         };
     };
     let corrected = join(texts);
-    match understand(&habit::accept(split(&corrected).ok()?), None, context) {
+    match understand(&kubectl::accept(split(&corrected).ok()?), None, context) {
         Ok(line) => Some(send_instead(line.canonical().into(), false)),
-        Err(ParseFailure::Wrong(next)) => instead(&next, &corrected, context, left - 1),
+        Err(ParseFailure::Usage(next)) => instead(&next, &corrected, context, left - 1),
         Err(ParseFailure::Help(_)) => None,
     }
 }
@@ -183,7 +183,7 @@ fn unfenced(text: &str) -> &str {
 }
 
 pub fn takes_file(line: &str) -> bool {
-    let words = split(&line.to_ascii_lowercase()).map(habit::accept).unwrap_or_default();
+    let words = split(&line.to_ascii_lowercase()).map(kubectl::accept).unwrap_or_default();
     let command = named(words.iter().map(|word| word.text.as_str()));
     let entry = command.and_then(|command| entry(command.get_name()));
     entry.is_some_and(|entry| entry.file().is_some())
@@ -198,12 +198,12 @@ pub fn is_about(name: &str) -> bool {
 enum ParseFailure {
     /// The text is empty or asks for `--help`.
     Help(Option<String>),
-    Wrong(Wrong),
+    Usage(UsageError),
 }
 
-impl From<Wrong> for ParseFailure {
-    fn from(wrong: Wrong) -> Self {
-        ParseFailure::Wrong(wrong)
+impl From<UsageError> for ParseFailure {
+    fn from(wrong: UsageError) -> Self {
+        ParseFailure::Usage(wrong)
     }
 }
 
@@ -234,7 +234,7 @@ fn understand(
             let topic = texts.iter().find(|text| entry(text).is_some()).cloned();
             ParseFailure::Help(topic.or_else(|| (texts[0] == BREAK_GLASS).then(|| BREAK_GLASS.to_string())))
         }
-        _ => ParseFailure::Wrong(wrong::clap(&error, words)),
+        _ => ParseFailure::Usage(usage_error::clap(&error, words)),
     })?;
     // clap has already refused a line without a command.
     let Some((name, inner)) = matches.subcommand() else { return Err(ParseFailure::Help(None)) };
@@ -295,12 +295,12 @@ fn ask(
     words: &[Word],
     file: Option<&str>,
     context: &ParseContext<'_>,
-) -> Result<AskLine, Wrong> {
+) -> Result<AskLine, UsageError> {
     let name = words.iter().position(|word| word.text.eq_ignore_ascii_case(action.name()));
     let target = name.map(|name| name + 1);
     let takes_deployments = action.definition().targets.kinds.contains(&"Deployment");
     let quoted = |message| {
-        let wrong = Wrong::quoted(message, words).target(words, target, takes_deployments);
+        let wrong = UsageError::quoted(message, words).target(words, target, takes_deployments);
         wrong.explain_number(action.definition().parameters)
     };
     let (named, mut parameters) = action.parse(inner).map_err(quoted)?;
@@ -308,20 +308,21 @@ fn ask(
         action.attach(&named, &mut parameters, file).map_err(quoted)?;
     }
     let cluster = cluster(inner, words, context)?;
-    // Only the cluster knows whether a custom kind has a namespace.
+    // Accept a custom kind with or without a namespace, because only the cluster knows whether it
+    // needs one.
     let is_custom = action.is_runbook() && by_word(&named.kind).is_none();
     let namespace =
         if is_custom { namespace(inner, context) } else { place_of(&named.kind, inner, context)? };
     let given = |name: &str| inner.get_one::<String>(name).cloned().filter(|text| !text.trim().is_empty());
     let (why, ticket) = (given(WHY), given(TICKET));
     if break_glass && !why.as_ref().is_some_and(|why| why.contains(char::is_alphanumeric)) {
-        let wrong = Wrong::missing("break-glass needs a reason in words: --why \"...\"");
-        return Err(wrong.lacks(Lacks::Reason));
+        let wrong = UsageError::missing("break-glass needs a reason in words: --why \"...\"");
+        return Err(wrong.lacks(MissingPart::Reason));
     }
     let at = inner.get_one::<PlannedStart>(AT).copied();
     if break_glass && at.is_some() {
         let why = "break-glass is for emergencies and starts at once; remove --at";
-        return Err(Wrong::at("--at", words, why));
+        return Err(UsageError::at("--at", words, why));
     }
     let canonical = print::print(
         break_glass.then_some(BREAK_GLASS),
@@ -337,20 +338,20 @@ fn ask(
 
 /// Returns the cluster of a command. Its name must match exactly, so that a typing error never
 /// reaches another cluster.
-fn cluster(matches: &ArgMatches, words: &[Word], context: &ParseContext<'_>) -> Result<String, Wrong> {
+fn cluster(matches: &ArgMatches, words: &[Word], context: &ParseContext<'_>) -> Result<String, UsageError> {
     let typed = matches.get_one::<String>(CLUSTER);
     let name = match (typed, context.cluster) {
         (Some(name), _) => name.as_str(),
         (None, Some(name)) => name,
         (None, None) => {
-            let wrong = Wrong::missing(format!("which cluster? Add -c CLUSTER: {}", known(context)));
-            return Err(wrong.lacks(Lacks::Place));
+            let wrong = UsageError::missing(format!("which cluster? Add -c CLUSTER: {}", known(context)));
+            return Err(wrong.lacks(MissingPart::Place));
         }
     };
     if context.clusters.iter().chain(context.hidden).any(|known| known == name) {
         return Ok(name.to_string());
     }
-    let wrong = Wrong::at(name, words, format!("there is no cluster '{name}'"));
+    let wrong = UsageError::at(name, words, format!("there is no cluster '{name}'"));
     let is_logs = words.first().is_some_and(|word| word.text.eq_ignore_ascii_case("logs"));
     Err(match nearest(name, context.clusters.iter().map(String::as_str)) {
         Some(near) => wrong.meant(words, name, Some(near)),
@@ -365,11 +366,15 @@ fn known(context: &ParseContext<'_>) -> String {
 }
 
 /// Returns the namespace of a target. `None` for kinds without a namespace, such as a node.
-fn place_of(kind: &str, matches: &ArgMatches, context: &ParseContext<'_>) -> Result<Option<String>, Wrong> {
+fn place_of(
+    kind: &str,
+    matches: &ArgMatches,
+    context: &ParseContext<'_>,
+) -> Result<Option<String>, UsageError> {
     if by_word(&kind.to_ascii_lowercase()).is_some_and(|kind| !kind.namespaced) {
         return Ok(None);
     }
-    let missing = || Wrong::missing("which namespace? Add -n NAMESPACE").lacks(Lacks::Place);
+    let missing = || UsageError::missing("which namespace? Add -n NAMESPACE").lacks(MissingPart::Place);
     namespace(matches, context).ok_or_else(missing).map(Some)
 }
 
@@ -381,7 +386,7 @@ fn namespace(matches: &ArgMatches, context: &ParseContext<'_>) -> Option<String>
 /// a text for people.
 pub fn check_readable(text: &str) -> Result<(), String> {
     let line = attached(text).0;
-    split(line).map(drop).map_err(|error| wrong::unreadable(line, &error).title)
+    split(line).map(drop).map_err(|error| usage_error::unreadable(line, &error).title)
 }
 
 /// Adds an option such as `why` to a command. Returns an invalid command unchanged, so that the

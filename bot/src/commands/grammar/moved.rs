@@ -1,7 +1,7 @@
 //! Finds the object that a command names, and replaces it with an object in another namespace or
 //! cluster.
 
-use super::habit::accept;
+use super::kubectl::accept;
 use super::split::{join, split};
 use super::tree::BREAK_GLASS;
 use actions::cluster::by_word;

@@ -34,8 +34,8 @@ pub(super) struct OwnDefinition {
     /// Whether only the caller sees the answer. Votes are private, because the card of the request
     /// shows them to the room.
     pub is_private: bool,
-    /// Whether the command only reads. AI agents may use such commands, and each answer adds an
-    /// entry to the audit log. Other commands write their own entries.
+    /// Whether the command only reads. AI agents may use such commands. Petrel writes their audit
+    /// log entries automatically, while other commands write their own.
     pub reads: bool,
 }
 

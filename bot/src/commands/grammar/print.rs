@@ -5,8 +5,8 @@ use super::arguments::{ALL, CLUSTER, NAMESPACE};
 use super::split::quote;
 use clap::{Arg, ArgAction, ArgMatches, parser::ValueSource};
 
-/// `place` is the cluster and namespace, including the room's defaults. `None` for commands without
-/// these options, and for commands that use them as filters.
+/// Formats a parsed command as a command line. `place` is its cluster and namespace, including the
+/// room's defaults. Pass `None` if the command lacks these options or uses them as filters.
 pub fn print(
     prefix: Option<&str>,
     command: &clap::Command,

@@ -1,6 +1,6 @@
 //! Help texts: the list of commands, the help of one command, and the page `docs/COMMANDS.md`.
 
-use super::habit::translate_word;
+use super::kubectl::translate_word;
 use super::tree::{BREAK_GLASS, CommandEntry, GROUPS, RUNBOOKS, entries, entry, example, tree};
 use crate::cards::{Card, Code, Tone};
 use actions::similar::nearest;

@@ -61,7 +61,7 @@ impl CommandEntry {
     }
 }
 
-/// The heading of runbooks in `help`, which omits it if there are none.
+/// The heading of runbooks in `help`. It is omitted if there are no runbooks.
 pub const RUNBOOKS: &str = "Runbooks";
 
 /// The headings in the order of `help`.
@@ -126,8 +126,8 @@ pub fn tree() -> Arc<clap::Command> {
     grammar().tree.clone()
 }
 
-/// Returns the name of a command that was typed as two words, such as `kafka scale-out`. A runbook
-/// never takes over the first argument of an existing command such as `logs`.
+/// Returns the name of a command that was typed as two words, such as `kafka scale-out`. Ignores
+/// runbooks if the first word is already a command, so `logs x` never runs a runbook `logs-x`.
 pub fn joined(first: &str, second: &str) -> Option<&'static str> {
     let entries = entries();
     let is_command = entries.iter().any(|entry| entry.name() == first);

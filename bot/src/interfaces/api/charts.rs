@@ -25,7 +25,7 @@ pub(super) async fn push(
     }
     let kept = app.ledger.keep_chart(&who.person, &archive, Timestamp::now()).await?;
     let id = kept.ok_or_else(|| {
-        Problem::bad(&format!("You have {MAX_CHARTS} uploads already. Petrel deletes them after a day."))
+        Problem::bad(&format!("You have reached the limit of {MAX_CHARTS} uploaded charts. Try again later: Petrel deletes each after a day."))
     })?;
     Ok(Json(json!({ "chart": format!("upload/{id}") })))
 }

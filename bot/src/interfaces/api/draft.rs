@@ -40,7 +40,11 @@ pub(super) async fn runbook(
             return Ok(Json(RunbookDraft { text: draft(&incident, &changes, &questions) }));
         }
     }
-    Err(Problem::new(StatusCode::NOT_FOUND, "There is no such incident", "`incidents --all` lists them."))
+    Err(Problem::new(
+        StatusCode::NOT_FOUND,
+        "There is no such incident",
+        "`incidents --all` lists all incidents.",
+    ))
 }
 
 /// Returns the changes during the incident, oldest first: those in its namespace, those of nodes,

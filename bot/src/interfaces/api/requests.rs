@@ -52,9 +52,16 @@ pub(super) async fn ask(
     let (id, key) = (RequestId::new(), format!("{actor}:{key}"));
     let reply = answer_line(&app, id, &actor, None, &key, &line, Timestamp::now()).await?;
     match reply {
+        // The caller has just made this request, and so may read every part of its card.
+        Reply::Request(new) if new.id == id => {
+            let view = app.ledger.view(id).await?.ok_or(Refusal::NoSuchRequest)?;
+            let card = request::with_earlier(&app, &view, Timestamp::now()).await;
+            Ok(Json(Answered { request: Some(Request::full(&view, &card)), card: None }))
+        }
         Reply::Request(request) => {
-            // The caller may have lost the right to read since the first call with this key.
-            if request.id != id && request.ask.key == key && request.state != RequestState::Refused {
+            // For a repeated idempotency key, check that the caller may still read the existing
+            // request.
+            if request.ask.key == key && request.state != RequestState::Refused {
                 let earlier = app.view_for(&who(&app, &actor).await?, request.id, Timestamp::now()).await?;
                 earlier.ok_or_else(|| Refusal::Policy {
                     reason: "A request with this Idempotency-Key exists, but you may not read it.".into(),

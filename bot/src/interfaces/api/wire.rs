@@ -122,7 +122,7 @@ pub struct RequestsQuery {
     pub action: Option<String>,
     /// The name of the requester.
     pub person: Option<String>,
-    /// Words in the command line, the summary, the note or the reason.
+    /// Search words, separated by spaces. Each must occur in the command, summary, note or reason.
     pub text: Option<String>,
     /// Selects requests that were created before this time (RFC 3339).
     pub before: Option<String>,

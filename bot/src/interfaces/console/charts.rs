@@ -110,8 +110,8 @@ async fn read(cluster: &Cluster, subject: &ChartQuery, now: Timestamp) -> Result
         "" => Named { kind: CLUSTER.into(), name: String::new() },
         _ => parse_target(&subject.target)?,
     };
-    // The target must match the namespace whose permission was checked, because a configured query
-    // may select by the target's name alone.
+    // Check that the chart's target is in the namespace that the viewer may read. A configured
+    // query may ignore the namespace and select by the target's name alone.
     let is_there = match target.kind.as_str() {
         "Namespace" => target.name == subject.namespace,
         CLUSTER => subject.namespace.is_empty(),

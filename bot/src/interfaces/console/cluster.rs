@@ -178,12 +178,12 @@ pub(super) async fn happened(
     now: Timestamp,
 ) -> Result<Happened, LedgerError> {
     let open = IncidentFilter { open: true, ..subject.incident_filter(ROWS as u32) };
-    let (incidents, awaiting, silences, moments) = futures::try_join!(
+    let (incidents, awaiting, silences, lines) = futures::try_join!(
         app.incidents_for(who, open, now),
         app.awaiting_for(who, now),
         app.ledger.silences(now),
         app.timeline_for(who, subject, now - TIMELINE_PERIOD, now)
     )?;
     let is_production = app.clusters.get(&subject.cluster).is_ok_and(|cluster| cluster.is_production());
-    Ok(Happened { incidents, awaiting, silences, moments, is_production })
+    Ok(Happened { incidents, awaiting, silences, lines, is_production })
 }

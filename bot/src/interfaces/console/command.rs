@@ -18,8 +18,8 @@ use ledger::{InventoryFilter, KnownObject, LedgerError};
 use maud::Markup;
 use std::collections::BTreeMap;
 
-/// Names of fields that belong to the form and not to the command. Parameters contain no
-/// underscore.
+/// Names of the form's own fields. They cannot clash with a command's parameters, whose names
+/// contain no underscore.
 const ROOM: &str = "form_room";
 const KEY: &str = "form_key";
 

@@ -61,7 +61,7 @@ impl<T: DeserializeOwned, By: SignedIn> FromRequest<App> for VerifiedForm<T, By>
         KnownSender::confirm(&parts.extensions, by.actor().as_str());
         let body = Bytes::from_request(Request::from_parts(parts.clone(), body), app);
         let body = body.await.map_err(|error| ErrorPage::Bad(error.to_string()))?;
-        // The session may have ended while the body arrived.
+        // Check the session again, because it may have ended while the body arrived.
         Holder::from_request_parts(&mut parts, app).await?;
         let form =
             axum::Form::<FormWithToken<T>>::from_request(Request::from_parts(parts, body.into()), app).await;

@@ -11,7 +11,7 @@ use super::zone;
 use crate::app::App;
 use crate::cards::{self, Card, visible};
 use crate::commands::stats;
-use crate::timeline::{self, Moment};
+use crate::timeline::{self, TimelineLine};
 use actions::{cluster::is_production, policy::Access};
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
@@ -179,7 +179,7 @@ pub(super) struct IncidentData {
     handling: Handling,
     alerts: Vec<(Alert, Event)>,
     /// The changes shortly before the incident, newest first.
-    changes: Vec<Moment>,
+    changes: Vec<TimelineLine>,
     /// The fixes that rules and people have requested, oldest first.
     asked: Vec<RequestView>,
     /// The cards of manual fixes that have not ended, each with its room.
@@ -210,8 +210,8 @@ pub(super) async fn read(
     for request in timeline::manual_fixes(&app.ledger, &incident).await? {
         let Some(view) = app.view_for(&who, request.id, now).await? else { continue };
         let fix = request_card(app, viewer, &view, now);
-        // An expired request can still have an open state. After the incident's end, a fix that
-        // still waits would make it look open.
+        // Hide a fix that has expired, even if it is still stored as open. After the incident has
+        // ended, also hide fixes that wait for approval, because they would make it look open.
         let is_outdated = incident.end.is_some() && request.state == ledger::RequestState::Awaiting;
         if !request.state.is_final() && !fix.finished && !is_outdated {
             // Do not offer the same fix again.
@@ -222,8 +222,8 @@ pub(super) async fn read(
     }
     asked.sort_by_key(|view| view.request.created_at);
     let answers = app.ledger.investigated(id).await?.into_iter();
-    // With impersonation, the language model read the cluster as the requester.
-    // Show its answer only to that person.
+    // Show an investigation of a cluster with impersonation only to the person who requested it.
+    // The language model read the cluster with that person's rights.
     let decides = |access: &Access| app.clusters.get(&access.cluster).is_ok_and(|one| one.impersonates());
     let is_for_reader = |answer: &Card| {
         answer.guard.asker.as_ref() == Some(&who.person) || !answer.guard.needs.iter().any(decides)

@@ -42,14 +42,13 @@ use tokio_stream::wrappers::ReceiverStream;
 
 /// Maximum number of open streams per person, over all tabs and devices.
 const MAX_STREAMS: usize = 12;
-/// After lost notifications, a stream resumes this long before its last event. The margin is needed
-/// because clocks of replicas differ, and a transaction can commit later than its timestamp.
-/// Sending a change twice is harmless.
+/// How far before its last event a stream resumes after lost notifications. The margin covers clock
+/// differences between replicas and late commits. Sending a change twice is harmless.
 const LOOK_BACK: SignedDuration = SignedDuration::from_secs(60);
 /// Maximum number of changes to send after lost notifications.
 const CATCH_UP: u32 = 200;
-/// How long to collect notifications about incidents before reading once. These notifications do
-/// not name the incident.
+/// How long a stream collects notifications about incidents before it reads them once. A
+/// notification does not say which incident has changed, so each one would cause a read.
 const COLLECT: Duration = Duration::from_millis(300);
 
 /// Minimum time between two updates of the menu, which depends on nearly every change.
@@ -99,8 +98,8 @@ pub(super) struct StreamQuery {
     since: Option<i64>,
 }
 
-/// Handles `GET /events?room=ops&since=...`. Instead of `room=`, `request=` or `incident=` are
-/// possible. Each stream also updates the menu.
+/// Handles `GET /events`, which streams the updates of the menu and of one page. The parameter
+/// `room`, `request` or `incident` selects the page.
 pub(super) async fn events(
     State(app): State<App>,
     Extension(streams): Extension<Arc<Streams>>,

@@ -9,7 +9,7 @@ use crate::{
 use actions::policy::Who;
 use heal::incident::{Group, Incident};
 use jiff::Timestamp;
-use ledger::{Actor, LedgerError, Request, RoomMessage};
+use ledger::{Actor, DENIED_BY, LedgerError, Request, RoomMessage};
 use std::collections::BTreeSet;
 
 /// Number of new messages per room to search for one that the person may read.
@@ -78,14 +78,13 @@ impl Need {
         let card: Card = serde_json::from_value(message.card.clone()?).ok()?;
         let is_own = card.guard.asker.as_ref() == Some(&who.person);
         // The menu has little space, so begin with the result, and leave out the approvers.
-        let (what, result) = card.title.rsplit_once(": ")?;
-        let result = result.split(", ").next().unwrap_or_default();
+        let (what, result) = draw::split_title(&card.title)?;
         (is_own && card.is_line() && card.request.is_none()).then(|| Need {
             link: format!("{}#m{}", address::room(message.place.room()), message.id),
             verb: draw::upper(result),
             what: what.into(),
             cluster: card.cluster.map(|cluster| cluster.name).unwrap_or_default(),
-            why: card.text.filter(|_| result.starts_with("denied by ")),
+            why: card.text.filter(|_| result.starts_with(DENIED_BY)),
         })
     }
 

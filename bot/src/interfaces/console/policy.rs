@@ -31,7 +31,8 @@ pub(super) async fn page_of(State(app): State<App>, viewer: Viewer) -> Result<Ma
     draw(app, viewer, ExplainForm::default()).await
 }
 
-/// Handles `POST /policy`. A link must not start planning, which can run commands in pods.
+/// Handles `POST /policy`. This is not a GET, because planning can run commands in pods, and a mere
+/// link must not trigger that.
 pub(super) async fn explain_command(
     State(app): State<App>,
     VerifiedForm(viewer, asked): VerifiedForm<ExplainForm>,
@@ -41,13 +42,13 @@ pub(super) async fn explain_command(
 
 async fn draw(app: App, viewer: Viewer, asked: ExplainForm) -> Result<Markup, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
-    // Restrict this page, because the policy file names clusters, and testing a command as another
-    // person reveals what that person may read.
+    // Show the policy's details only to people who may read everything. The policy file names
+    // clusters, and testing a command as another person reveals what that person may read.
     let may_read = app.may_read_everything(&who, now);
     let explained = answer(&app, &viewer, &asked, may_read, now).await?;
     let policy = app.policy.current();
     let file = if may_read { file(&app, policy.version()).await } else { None };
-    // An identity such as `kubernetes:prod-eu:ann` contains the name of a cluster.
+    // Hide identities such as `kubernetes:prod-eu:ann` from readers who may not see that cluster.
     let (clusters, _) = app.clusters_for(&who, now);
     let is_shown = |identity: &&str| match identity.strip_prefix("kubernetes:") {
         Some(rest) => may_read || clusters.iter().any(|name| rest.split(':').next() == Some(name.as_str())),
@@ -126,8 +127,9 @@ async fn answer(
     if asked.command.trim().is_empty() {
         return Ok(None);
     }
-    let actor: Actor =
-        chosen(asked, viewer).parse().map_err(|_| ErrorPage::Bad("This identity is not valid.".into()))?;
+    let actor: Actor = chosen(asked, viewer)
+        .parse()
+        .map_err(|_| ErrorPage::Bad("This identity is not valid. Write one such as console:alice.".into()))?;
     if actor != viewer.actor && !may_read {
         return Err(ErrorPage::Bad("You can test commands only as yourself.".into()));
     }

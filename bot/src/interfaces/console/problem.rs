@@ -16,7 +16,7 @@ pub enum ErrorPage {
     /// The browser did not send the cookie, because the link is on another site. See
     /// [`layout::hop`].
     Hop(String),
-    /// The person has to sign in first. This is the variant for requests by the script.
+    /// The person has to sign in first, and the request came from the page's JavaScript.
     SignedOut,
     /// The person is signed in but not in the policy file.
     Stranger(Holder),

@@ -20,7 +20,7 @@ pub async fn ask(app: &App, who: &Who, words: &[&str], now: Timestamp) -> Result
     let context = ParseContext { clusters: &clusters, hidden: &hidden, ..ParseContext::default() };
     let line = match grammar::parse(&grammar::join(&words), &context) {
         Ok(ParsedCommand::Query(line)) => line,
-        Ok(_) => return Err("This is not a query.".into()),
+        Ok(_) => return Err("This page runs only commands that read, such as get or logs.".into()),
         Err(card) => return Err(card.title),
     };
     let cluster = app.cluster_for(who, &access_of(&line), now).map_err(|refusal| refusal.to_string())?;

@@ -16,7 +16,8 @@ pub fn message_for(
     mut message: RoomMessage,
     now: Timestamp,
 ) -> Option<RoomMessage> {
-    // Petrel has already applied the access rules to a message for one person.
+    // People always see their own messages. A private message was already filtered for its
+    // recipient.
     if message.author.as_ref() == Some(actor) || message.only_for.is_some() {
         return Some(message);
     }

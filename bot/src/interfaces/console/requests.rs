@@ -4,11 +4,11 @@ use super::draw::card::Clicks;
 use super::draw::layout::{Here, page};
 use super::draw::{request as drawn, state_words};
 use super::problem::ErrorPage;
-use super::rooms::{card_with_room, request_card};
+use super::rooms::card_with_room;
 use super::viewer::Viewer;
 use super::{address, zone};
 use crate::app::App;
-use crate::cards::{Button, Card, visible};
+use crate::cards::{Button, Card, request::with_earlier, visible};
 use crate::timeline::TimelineSubject;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
@@ -219,7 +219,8 @@ pub(super) async fn live(
     let filter = EntryFilter { request: Some(id), limit: ENTRIES, ..EntryFilter::default() };
     let entries = app.ledger.entries(&filter).await?;
     let given_up = app.ledger.given_up(id).await?;
-    let card = request_card(app, viewer, &view, now);
+    let card = with_earlier(app, &view, now).await;
+    let Some(card) = app.card_for(&viewer.who(), card, now) else { return Ok(None) };
     let (mut card, room) = card_with_room(app, viewer, card, view.request.ask.place.as_ref());
     if let Some(incident) = open_incident(app, viewer, &view.request, now).await? {
         card.fields.insert(0, ("Open incident".into(), incident.alert_names()));
@@ -231,9 +232,9 @@ pub(super) async fn live(
     Ok(Some(drawn::request(&view, &card, &entries, &given_up, &clicks, told, telemetry)))
 }
 
-/// Returns the open incident of a request's target, if the viewer may read it. Omits an incident
-/// that began after the request ended. Returns `None` if a healing rule made the request, because
-/// the page already names that rule's incident.
+/// Returns the open incident of a request's target, if the viewer may read it and it began before
+/// the request ended. Returns `None` for requests of healing rules, whose page already names their
+/// incident.
 async fn open_incident(
     app: &App,
     viewer: &Viewer,

@@ -225,8 +225,8 @@ pub(super) async fn say(
     Ok(Json(json!({ "line": line, "whisper": whisper })).into_response())
 }
 
-/// Answers a button outside of a room: with a `notice` for its card, or with the `location` of the
-/// page that shows the result. Queries post nothing in the room.
+/// Answers a click on a page outside of rooms, without posting queries to a room. The JSON result
+/// has either a `notice` for the clicked card, or the `location` of a page with the result.
 async fn answer_in_place(
     app: &App,
     viewer: &Viewer,
@@ -264,7 +264,7 @@ async fn answer_in_place(
 pub(super) struct Sent {
     /// The id of the message with the command.
     line: i64,
-    /// The id that a request has if the command created one. `None` for a repeated form.
+    /// The id of the request that the command may have created. `None` if the form was sent twice.
     request: Option<RequestId>,
     /// The private answer.
     pub whisper: Option<Card>,

@@ -25,8 +25,9 @@ pub fn place(app: &App, viewer: &Viewer, room: &str) -> Result<Place, ErrorPage>
     found.map(|room| room.place.clone()).ok_or(ErrorPage::NotFound("This room does not exist."))
 }
 
-/// Returns a card for a page outside of rooms, and the room that allows most of its buttons. If
-/// several rooms allow the same number, prefers `first`.
+/// Chooses the room whose settings apply to a card on a page outside of rooms: the one that allows
+/// the most buttons, or `first` in a tie. Returns the card with the allowed buttons, and the room's
+/// name.
 pub fn card_with_room(app: &App, viewer: &Viewer, card: Card, first: Option<&Place>) -> (Card, String) {
     let refused = |room: &&config::Room| {
         let buttons = card.buttons.iter().filter(|button| !access::allows_button(room, button));

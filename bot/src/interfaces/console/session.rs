@@ -86,8 +86,8 @@ impl CookieContent {
         mac.finalize().into_bytes().into()
     }
 
-    /// Verifies a text from [`CookieContent::sign`] with the same purpose. `token` returns the
-    /// token of a person.
+    /// Verifies a text that [`CookieContent::sign`] has signed for this purpose. The callback
+    /// `token` looks up a person's token.
     fn verify<'a>(
         signed: &str,
         purpose: Purpose,
@@ -153,7 +153,9 @@ pub async fn begin(app: &App, person: &str, now: Timestamp) -> Result<String, Er
 
 fn actor_of(person: &str) -> Result<Actor, ErrorPage> {
     let actor = format!("console:{person}").parse::<Actor>();
-    actor.map_err(|_| ErrorPage::Bad(format!("{person} cannot be a name in the console")))
+    actor.map_err(|_| {
+        ErrorPage::Bad(format!("{person} is not a valid user name for the console. Ask an administrator."))
+    })
 }
 
 /// Starts a session for a person from the identity provider. Returns its cookie.
@@ -219,11 +221,12 @@ impl FromRequestParts<App> for Holder {
         });
         let Some((session, token)) = session else { return Err(sign_in_first(parts)) };
         let actor = actor_of(&session.person)?;
-        // Only the rows of terminals have a token.
+        // Accept only a browser's session. A stored session with a token belongs to a terminal.
         let is_own = |stored: &ledger::Session| stored.actor == actor && stored.token.is_none();
         let stored = app.ledger.session(&session.nonce, now).await?.filter(is_own);
-        // Use the exact stored expiry time. Terminals that this session signs in copy the time,
-        // which links them to this session.
+        // Use the exact expiry time from the database. A terminal that signs in through this
+        // browser session inherits that time, by which Petrel matches the two sessions at a
+        // sign-out.
         let Some(ledger::Session { expires, .. }) = stored else { return Err(sign_in_first(parts)) };
         Ok(Holder { actor, csrf: session.csrf(token), session: session.nonce, expires })
     }
@@ -246,8 +249,8 @@ impl FromRequestParts<App> for Viewer {
 }
 
 fn sign_in_first(parts: &Parts) -> ErrorPage {
-    // A form's content is lost when the session has ended, so return to the home page after signing
-    // in.
+    // After signing in, return to the home page instead of the form's target, because the submitted
+    // content is lost.
     let here = parts.uri.path_and_query().filter(|_| parts.method == Method::GET);
     let to = here.map_or("/", |path| path.as_str()).to_string();
     if !wants_page(parts) {
@@ -329,7 +332,8 @@ mod tests {
             let good = session().sign(&token, Purpose::Session);
             let mut chars: Vec<char> = good.chars().collect();
             let at = at % chars.len();
-            // Hexadecimal digits are valid in both cases.
+            // Skip changes between upper and lower case, because they do not alter a hexadecimal
+            // digit.
             prop_assume!(!chars[at].eq_ignore_ascii_case(&with));
             chars[at] = with;
             prop_assert!(!verify(&chars.into_iter().collect::<String>(), &token, 1));

@@ -54,8 +54,8 @@ impl Failures {
             all.retain(|_, (_, since)| now.duration_since(*since) < WINDOW);
         }
         if all.len() >= MAX_NETWORKS && !all.contains_key(&from) {
-            // The map is still full of recent failures, which suggests an attack. Forget them all,
-            // so that the map cannot grow without limit.
+            // The table of failed sign-ins is still full, which suggests an attack. Clear it, so
+            // that it cannot grow without limit.
             all.clear();
         }
         let entry = all.entry(from).or_insert((0, now));
@@ -119,8 +119,8 @@ pub(super) fn draw(to: &str, provider: Option<&str>, error: Option<&str>) -> Mar
 }
 
 /// Asks for confirmation before a new session replaces the current one. Otherwise a link with a
-/// token could sign in the reader as another person unnoticed. `proof` replaces the token in the
-/// form.
+/// token could silently sign the reader in as another person. The form contains `proof` instead of
+/// the token.
 fn ask_instead(current: &str, person: &str, proof: &str, to: &str) -> Markup {
     let (current, person) = (visible::line(current), visible::line(person));
     layout::bare(

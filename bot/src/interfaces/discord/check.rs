@@ -162,12 +162,7 @@ async fn in_guild(api: &Api, guild: &str, invite: &str, found: &mut Vec<CheckLin
 }
 
 async fn commands(api: &Api, guilds: &[String], invite: &str, found: &mut Vec<CheckLine>) {
-    let scopes: Vec<Option<&str>> = if guilds.is_empty() {
-        vec![None]
-    } else {
-        guilds.iter().map(|guild| Some(guild.as_str())).collect()
-    };
-    for scope in scopes {
+    for scope in command::scopes(guilds) {
         let what = scope.map_or("discord commands".into(), |guild| format!("discord commands in {guild}"));
         match api.commands(scope).await {
             Ok(there) if command::is_same(&there, &command::definition(scope)) => {

@@ -37,9 +37,9 @@ pub async fn choices(
             if !here.is_empty() {
                 return here;
             }
-            // Also suggest targets in other clusters and namespaces, although this option can hold
-            // only the target's name. If the command then lacks the cluster, Petrel's answer
-            // suggests complete commands.
+            // If nothing matches here, suggest the names of targets in other clusters and
+            // namespaces. If the command then lacks `-c` or `-n`, Petrel's answer suggests the
+            // complete command.
             let elsewhere = complete(format!("{} {typed}", options.get(COMMAND).unwrap_or("restart"))).await;
             let mut targets: Vec<String> =
                 elsewhere.iter().filter_map(|words| words.split(' ').next()).map(String::from).collect();

@@ -75,25 +75,24 @@ pub fn line(options: &FilledOptions) -> String {
     words.join(" ")
 }
 
-/// Registers `/petrel` wherever its definition differs. Returns whether anything has changed.
-/// Several replicas can do this at the same time.
-pub async fn register(api: &Api, guilds: &[String]) -> Result<bool, Failed> {
-    let mut changed = false;
-    let scopes: Vec<Option<&str>> = match guilds {
+/// Returns the guilds that get `/petrel`. `None` stands for the global registration.
+pub fn scopes(guilds: &[String]) -> Vec<Option<&str>> {
+    match guilds {
         [] => vec![None],
         guilds => guilds.iter().map(|guild| Some(guild.as_str())).collect(),
-    };
-    for scope in scopes {
-        let wanted = definition(scope);
-        match api.commands(scope).await {
-            Ok(registered) if is_same(&registered, &wanted) => continue,
-            Err(failed) if !(failed.is_status(404) || failed.is_status(405)) => return Err(failed),
-            // The registered definition differs, or Discord cannot return it.
-            _ => api.set_commands(scope, &wanted).await?,
-        }
-        changed = true;
     }
-    Ok(changed)
+}
+
+/// Registers `/petrel` in one of the [`scopes`] if its definition differs there, and returns
+/// whether it did. Several replicas can do this at the same time.
+pub async fn register(api: &Api, guild: Option<&str>) -> Result<bool, Failed> {
+    let wanted = definition(guild);
+    match api.commands(guild).await {
+        Ok(registered) if is_same(&registered, &wanted) => Ok(false),
+        Err(failed) if !(failed.is_status(404) || failed.is_status(405)) => Err(failed),
+        // The registered definition differs, or Discord cannot return it.
+        _ => api.set_commands(guild, &wanted).await.map(|()| true),
+    }
 }
 
 /// Whether Discord has the wanted definitions. Ignores ids, versions and default values, which
@@ -107,7 +106,8 @@ pub fn is_same(registered: &[Value], wanted: &Value) -> bool {
 fn covers(there: &Value, wanted: &Value) -> bool {
     match (there, wanted) {
         (Value::Object(there), Value::Object(wanted)) => {
-            // Wanted fields must be equal, and all other fields must have default values.
+            // Each field of Petrel's definition must match Discord's copy. The copy's other fields
+            // must have default values.
             wanted.iter().all(|(name, wanted)| there.get(name).is_some_and(|there| covers(there, wanted)))
                 && ["required", "autocomplete", "choices", "options", "max_length", "min_length"]
                     .iter()

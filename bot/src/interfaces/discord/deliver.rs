@@ -61,8 +61,8 @@ impl ChatPlatform for Discord {
                 sent => sent,
             };
             sent.map_err(|failed| Undelivered {
-                // Checking the failed call is enough. Another call follows a successful post only
-                // if the card is already marked `may_be_posted`.
+                // The last call alone decides whether a message may have been posted. If an earlier
+                // call posted one, the card is already marked `may_be_posted`.
                 posted_nothing: failed.left_nothing(),
                 ..undelivered(&failed, delivery.attempts)
             })
@@ -90,7 +90,7 @@ impl Discord {
         let room = delivery.place.room().split_once(':');
         let (guild, channel) = room.ok_or(Failed::Lost {
             what: "find a channel",
-            why: "the place is not a Discord channel".into(),
+            why: "the room is not a Discord channel".into(),
         })?;
         let reply = delivery.reply.as_ref().filter(|reply| now.duration_since(reply.at) < TOKEN_LASTS);
         let reply = reply.and_then(|reply| {
@@ -104,7 +104,8 @@ impl Discord {
         if delivery.only_for.is_some() && (guild != DIRECT || is_to_person(delivery)) {
             return match delivery.message.as_deref() {
                 None => self.send_to_one(&sending).await,
-                // Only request cards are edited, and their private copies are direct messages.
+                // A private card that is edited is always a direct message: only private copies of
+                // request cards change, and Petrel sends those directly.
                 Some(message) => self.edit(&self.directly(&sending).await?, message).await,
             };
         }
@@ -114,9 +115,9 @@ impl Discord {
         }
     }
 
-    /// Returns a public answer to a mistyped command that mentions the bot. Discord cannot show it
-    /// only to the author, and a direct message is easily missed. So everybody sees the corrected
-    /// command, unless it contains names that some of them may not know.
+    /// Returns a public correction for a mistyped command in a mention, because people easily miss
+    /// a direct message. The correction can contain names, so this returns `None` unless everybody
+    /// in the room may read all clusters.
     fn correction(&self, delivery: &Delivery, card: &Card) -> Option<(Delivery, Card)> {
         let is_mention = delivery.only_for.is_some() && delivery.reply.is_none();
         let short = short_correction(card).filter(|_| is_mention)?;
@@ -199,8 +200,8 @@ impl Discord {
         }
         let posted = self.api.post(&sending.channel, &nonce, &sending.message).await;
         match (delivery.may_be_posted, &delivery.subject) {
-            // Discord may have returned the message of an earlier attempt, which can show an old
-            // state.
+            // Edit the message, because Discord may have returned an outdated one from an earlier
+            // attempt.
             (true, CardSubject::Request(_) | CardSubject::Incident(_)) => {
                 self.api.edit(&sending.channel, &posted?, &sending.message).await
             }
@@ -222,7 +223,7 @@ impl Discord {
             let wanted = match sending.delivery.subject {
                 CardSubject::Request(wanted) => wanted.0,
                 CardSubject::Incident(wanted) => wanted.0,
-                CardSubject::Said(_) => return false,
+                CardSubject::Fixed(_) => return false,
             };
             let rows = message["components"].as_array().into_iter().flatten();
             let mut buttons = rows.flat_map(|row| row["components"].as_array().into_iter().flatten());
@@ -233,7 +234,7 @@ impl Discord {
         };
         let has_text = |message: &Value| {
             let embeds = message["embeds"].as_array().map(Vec::as_slice).unwrap_or_default();
-            matches!(sending.delivery.subject, CardSubject::Said(_))
+            matches!(sending.delivery.subject, CardSubject::Fixed(_))
                 && command::is_same(embeds, &sending.message.body["embeds"])
         };
         let candidates = recent.iter().filter(|message| {
@@ -269,7 +270,7 @@ impl Discord {
         }
     }
 
-    /// Returns the same message for the channel of direct messages with its reader.
+    /// Returns a copy of the message that is addressed to its reader's direct messages.
     async fn directly<'a>(&self, sending: &Sending<'a>) -> Result<Sending<'a>, Failed> {
         let channel = self.api.direct(reader(sending.delivery)).await?;
         let (delivery, message) = (sending.delivery, sending.message.clone());
@@ -293,8 +294,8 @@ impl Discord {
         }
     }
 
-    /// Posts in the channel that a person's settings block the direct message with their answer.
-    /// The post contains nothing of the answer.
+    /// Tells a person in the channel that their settings block Petrel's direct message. The post
+    /// does not reveal the private answer.
     async fn explain_in_channel(&self, sending: &Sending<'_>) -> Result<String, Failed> {
         let user = reader(sending.delivery);
         let text = format!(
@@ -348,14 +349,14 @@ fn nonce(delivery: &Delivery, purpose: &str) -> String {
     URL_SAFE_NO_PAD.encode(&hash[..16])
 }
 
-/// Whether the interaction's token or its initial response no longer exists. A 404 soon after the
-/// response only means that Discord is still processing it.
+/// Whether a failed call shows that the interaction's token or initial response is gone. A 404 soon
+/// after the response does not count, because Discord may still be processing it.
 fn is_gone(failed: &Failed, is_fresh: bool) -> bool {
     failed.is_status(401) || failed.is_status(403) || (failed.is_status(404) && !is_fresh)
 }
 
-/// Returns a card that shows the complete corrected command, if there is one. People need to see
-/// the command, because everybody can click the button that sends it.
+/// Returns a card that spells out the corrected command, if there is one. Anybody can click the
+/// button that sends the command, so all readers must see what it does.
 fn short_correction(card: &Card) -> Option<Card> {
     let line = card.buttons.iter().find(|button| button.id == "send")?.line.clone()?;
     let code = Some(Code { language: "text".into(), text: line });
@@ -374,7 +375,7 @@ mod tests {
             card: CardId::new(),
             place: Place(place.into()),
             only_for: None,
-            subject: CardSubject::Said(Value::Null),
+            subject: CardSubject::Fixed(Value::Null),
             key: None,
             reply: None,
             version: 1,

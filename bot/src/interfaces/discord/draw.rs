@@ -3,10 +3,10 @@
 
 use super::{
     defaults::strip_defaults,
-    escape::{code, length, line, markdown, plain},
+    escape::{code, length, line, markdown, plain, without_code},
 };
 use crate::{
-    cards::{Button, Card, StepLine, Table, Tone},
+    cards::{Button, Card, StepLine, Table, Tone, quoted},
     interfaces::button::ButtonPayload,
 };
 use serde_json::{Value, json};
@@ -71,7 +71,7 @@ pub fn message(card: &Card, address: &dyn Fn(&str) -> String) -> Value {
 pub fn plain_text(card: &Card, address: &dyn Fn(&str) -> String) -> Value {
     let link = card.link.as_deref().map(address).map(|link| format!("\n{link}")).unwrap_or_default();
     let text = crate::cards::draw::text(&Card { link: None, ..card.clone() }, address);
-    let text = markdown(text.trim_end(), DESCRIPTION.saturating_sub(length(&link)));
+    let text = without_code(text.trim_end(), DESCRIPTION.saturating_sub(length(&link)));
     json!({
         "embeds": [{ "description": not_empty(text) + &link }],
         "components": [],
@@ -98,7 +98,7 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
         format!("{}{mark}", plain(&cluster.name, AUTHOR - mark.len()))
     });
     let status = card.status.as_ref().map(|status| format!("**{}**", line(status, 100)));
-    let title = not_empty(line(&card.title, TITLE));
+    let title = not_empty(line(&quoted(&card.title), TITLE));
     // Show only title and text of a finished card. Its button "Details" shows the rest.
     let is_short = card.is_line();
     let given = if is_short { Vec::new() } else { card.fields_without_log() };
@@ -114,10 +114,11 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
     if let Some(text) = &card.text {
         description.add(|left| markdown(text, left.min(TEXT)));
     }
-    // Put important fields into the description, because Discord shows other fields below the diff.
+    // Put important fields into the embed's description, because Discord shows an embed's fields
+    // only below the diff.
     for (label, value) in points {
         description.add(|left| {
-            format!("**{label}**: {}", markdown(value, left.saturating_sub(20).min(FIELD_VALUE)))
+            format!("**{label}**: {}", without_code(value, left.saturating_sub(20).min(FIELD_VALUE)))
         });
     }
     if !card.steps.is_empty() && !is_short {
@@ -128,8 +129,9 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
         description.add(|left| links(table, address, left.min(LINKS), &mut cut));
     }
     if let Some((label, pod)) = card.log_field().filter(|_| !is_short) {
-        description
-            .add(|left| format!("**{label}**: {}", markdown(pod, left.saturating_sub(20).min(FIELD_VALUE))));
+        description.add(|left| {
+            format!("**{label}**: {}", without_code(pod, left.saturating_sub(20).min(FIELD_VALUE)))
+        });
     }
     if let Some(block) = card.code.as_ref().filter(|_| !is_short) {
         let language = if block.language == "diff" { "diff" } else { "" };
@@ -205,7 +207,7 @@ fn fields(given: &[(String, String)], cut: &mut bool) -> Vec<(String, String)> {
     for (name, value) in given {
         // Discord rejects empty names and values.
         let name = not_empty(line(name, FIELD_NAME.min(left / 2)));
-        let value = not_empty(markdown(value, FIELD_VALUE.min(left.saturating_sub(length(&name)))));
+        let value = not_empty(without_code(value, FIELD_VALUE.min(left.saturating_sub(length(&name)))));
         if fields.len() == FIELDS || left < EmbedParts::MIN_PART_CHARS {
             *cut = true;
             break;

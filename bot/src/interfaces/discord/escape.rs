@@ -18,22 +18,27 @@ pub fn length(text: &str) -> usize {
 
 /// Escapes one line for titles and names of fields. Replaces line breaks with a visible symbol.
 pub fn line(text: &str, limit: usize) -> String {
-    escaped(&visible::line(text), limit, false)
+    escaped(vec![Piece::Words(&visible::line(text))], limit, false)
 }
 
-/// Escapes text for descriptions and values of fields. Formats commands as code, and times in
-/// Discord's syntax, which shows them in the reader's time zone. Shortens the result to `limit`,
-/// but never within an escape or a piece of code.
+/// Escapes text for descriptions. Formats commands as code, and times in Discord's syntax, which
+/// shows them in the reader's time zone. Shortens the result to `limit`, but never within an escape
+/// or a piece of code.
 pub fn markdown(text: &str, limit: usize) -> String {
-    escaped(text, limit, true)
+    escaped(pieces(&visible::block(text)), limit, true)
 }
 
-fn escaped(text: &str, limit: usize, has_times: bool) -> String {
-    let text = visible::block(text);
+/// Like [`markdown`], but replaces backticks by quotation marks, because the text can come from
+/// people or clusters.
+pub fn without_code(text: &str, limit: usize) -> String {
+    escaped(vec![Piece::Words(&quoted(&visible::block(text)))], limit, true)
+}
+
+fn escaped(pieces: Vec<Piece<'_>>, limit: usize, has_times: bool) -> String {
     let mut out = Limited::new(limit);
     let mut start = LineStart::Nothing;
     let mut before = None;
-    for piece in pieces(&text) {
+    for piece in pieces {
         let words = match piece {
             Piece::Words(words) => words,
             Piece::Code(code) => {

@@ -9,8 +9,8 @@ const FIRST_DELAY: Duration = Duration::from_secs(60);
 const LONGEST_DELAY: Duration = Duration::from_secs(3_600);
 /// Discord's error code `Unknown Message`: somebody has deleted the message.
 pub(super) const UNKNOWN_MESSAGE: u64 = 10_008;
-/// Discord's error code `Cannot edit a message authored by another user`: the message belongs to a
-/// bot that this one has replaced.
+/// Discord's error code `Cannot edit a message authored by another user`: a previous bot account
+/// posted the message.
 const FOREIGN_MESSAGE: u64 = 50_005;
 /// Discord's error code `Cannot send messages to this user`.
 pub(super) const NO_DIRECT_MESSAGES: u64 = 50_007;

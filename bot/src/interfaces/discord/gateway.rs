@@ -146,26 +146,26 @@ async fn connect(discord: &Discord, url: &str) -> Result<Socket, tungstenite::Er
     connect_async(request).await.map(|(socket, _)| socket)
 }
 
-async fn run(
+/// Waits for Discord's hello, then resumes the session or starts a new one. Returns the interval of
+/// heartbeats.
+async fn handshake(
     discord: &Discord,
-    listener: &dyn Listener,
     session: &mut SessionState,
     identified: &mut Option<Instant>,
     stop: &mut StopSignal<'_>,
     socket: &mut Socket,
-) -> Disconnect {
+) -> Result<Duration, Disconnect> {
     let hello = tokio::select! {
-        () = &mut *stop => return Disconnect::Stopped,
+        () = &mut *stop => return Err(Disconnect::Stopped),
         hello = tokio::time::timeout(CONNECT_WITHIN, receive(socket)) => match hello {
-            Ok(Ok(hello)) => hello,
-            Ok(Err(ended)) => return ended,
-            Err(_) => return Disconnect::Lost("Discord did not send hello".into()),
+            Ok(hello) => hello?,
+            Err(_) => return Err(Disconnect::Lost("Discord did not send hello".into())),
         },
     };
     let Some(interval) =
         hello.d["heartbeat_interval"].as_u64().filter(|_| Opcode::from(hello.op) == Opcode::Hello)
     else {
-        return Disconnect::Lost("Discord's first message was not hello".into());
+        return Err(Disconnect::Lost("Discord's first message was not hello".into()));
     };
     let interval = Duration::from_millis(interval.max(1));
     let token = discord.api.token().expose_secret();
@@ -176,7 +176,7 @@ async fn run(
                 .map_or(Duration::ZERO, |at| (at + IDENTIFY_EVERY).saturating_duration_since(Instant::now()));
             if !wait.is_zero() {
                 tokio::select! {
-                    () = &mut *stop => return Disconnect::Stopped,
+                    () = &mut *stop => return Err(Disconnect::Stopped),
                     () = tokio::time::sleep(wait) => {}
                 }
             }
@@ -184,9 +184,22 @@ async fn run(
             identify(token)
         }
     };
-    if let Err(ended) = send(socket, &first).await {
-        return ended;
-    }
+    send(socket, &first).await?;
+    Ok(interval)
+}
+
+async fn run(
+    discord: &Discord,
+    listener: &dyn Listener,
+    session: &mut SessionState,
+    identified: &mut Option<Instant>,
+    stop: &mut StopSignal<'_>,
+    socket: &mut Socket,
+) -> Disconnect {
+    let interval = match handshake(discord, session, identified, stop, socket).await {
+        Ok(interval) => interval,
+        Err(ended) => return ended,
+    };
     // Discord requires a random delay before the first heartbeat, to spread the load after an
     // outage.
     let mut heartbeat = tokio::time::interval_at(

@@ -28,7 +28,8 @@ pub struct Interaction {
     /// The token for responses, valid for 15 minutes.
     pub token: String,
     pub from: Sender,
-    /// The id of the channel of a thread, or of the category of a channel. Otherwise empty.
+    /// The id of the parent: a thread's channel, or a channel's category. Empty if there is no
+    /// parent.
     pub parent: String,
     pub used: Used,
 }
@@ -74,7 +75,7 @@ pub enum InvalidInteraction {
     #[error("cannot parse the Discord interaction: {0}")]
     Shape(#[from] serde_json::Error),
     /// A field is missing or has an invalid value.
-    #[error("an interaction without {0}")]
+    #[error("the Discord interaction lacks {0}")]
     Lacks(&'static str),
     #[error("unknown interaction type {0}")]
     Unknown(u8),
@@ -293,11 +294,14 @@ mod tests {
             change(&mut value);
             read(value.to_string().as_bytes()).unwrap_err().to_string()
         };
-        assert_eq!(broken(|value| value["id"] = json!("../x")), "an interaction without an id");
-        assert_eq!(broken(|value| value["token"] = json!("a/b")), "an interaction without a token");
-        assert_eq!(broken(|value| value["member"] = Value::Null), "an interaction without a user");
-        assert_eq!(broken(|value| value["guild_id"] = json!("a:b")), "an interaction without a guild's id");
-        assert_eq!(broken(|value| value["data"] = Value::Null), "an interaction without data");
+        assert_eq!(broken(|value| value["id"] = json!("../x")), "the Discord interaction lacks an id");
+        assert_eq!(broken(|value| value["token"] = json!("a/b")), "the Discord interaction lacks a token");
+        assert_eq!(broken(|value| value["member"] = Value::Null), "the Discord interaction lacks a user");
+        assert_eq!(
+            broken(|value| value["guild_id"] = json!("a:b")),
+            "the Discord interaction lacks a guild's id"
+        );
+        assert_eq!(broken(|value| value["data"] = Value::Null), "the Discord interaction lacks data");
         assert_eq!(broken(|value| value["type"] = json!(99)), "unknown interaction type 99");
         assert!(read(b"{").is_err());
         assert!(matches!(read(br#"{"type":1,"version":1}"#), Ok(Incoming::Ping)));

@@ -10,6 +10,7 @@ use super::rest::Failed;
 use super::session::SessionState;
 use super::{command, gateway, thread};
 use crate::{cards::draw, commands::files, workers::inbox};
+use futures::future::join_all;
 use jiff::Timestamp;
 use ledger::{Arrival, ChatEvent, GatewaySession, Inbound, Lease};
 use serde_json::Value;
@@ -19,18 +20,18 @@ use tokio::sync::watch;
 
 /// The lease that the listening replica holds.
 const LEASE: &str = "discord.gateway";
-/// Another replica takes over if the lease was not renewed for this long. It takes over immediately
-/// if the process has ended.
+/// How long the gateway lease lasts without a renewal. If the holder's process ends, another
+/// replica takes over immediately.
 const LEASE_LASTS: Duration = Duration::from_secs(6);
 const RENEW_EVERY: Duration = Duration::from_secs(2);
 /// How often the other replicas try to take the lease. The new holder must answer events within
 /// Discord's limit of three seconds.
 const TRY_EVERY: Duration = Duration::from_millis(500);
-/// The holder closes its connection after this time without a renewal, before another replica can
-/// connect.
+/// How long a replica stays connected to the gateway without renewing its lease. It disconnects
+/// before another replica can take over.
 const TRUSTED: Duration = Duration::from_secs(5);
-/// Minimum time between two writes of the session. After a crash, Discord repeats all later events,
-/// and the inbox recognises duplicates.
+/// Minimum time between two writes of the gateway session to the database. After a crash, Discord
+/// repeats the events since the last write, and the inbox drops the duplicates.
 const STORE_EVERY: Duration = Duration::from_millis(500);
 /// Discord expects the initial response within three seconds, including the time on the network.
 const RECEIVE_WITHIN: Duration = Duration::from_millis(2_600);
@@ -43,8 +44,8 @@ pub async fn listen(discord: Arc<Discord>) {
     let app = &discord.app;
     let stop = &app.stop;
     while !stop.is_cancelled() {
-        // The previous holder may still listen. This is harmless, because Discord allows one
-        // connection per session, and the inbox recognises duplicate events.
+        // The previous holder of the lease may still be connected. This is harmless, because
+        // Discord allows one connection per session, and the inbox recognises duplicate events.
         match app.ledger.take_or_inherit_lease(LEASE, &app.worker, LEASE_LASTS).await {
             Ok(Some(lease)) => listen_with_lease(&discord, &lease).await,
             Ok(None) => wait(&discord, TRY_EVERY.mul_f64(0.75 + rand::random::<f64>() / 2.0)).await,
@@ -140,18 +141,27 @@ async fn hold(discord: &Discord, lease: &Lease) {
     }
 }
 
-/// Registers `/petrel` if its definition has changed. Retries until this succeeds.
+/// Registers `/petrel` if its definition has changed. A guild that refuses it delays no other.
 pub async fn register(discord: Arc<Discord>) {
     let guilds = discord.app.config.discord.as_ref().map(|config| config.guilds.clone()).unwrap_or_default();
+    let mut attempts = Vec::new();
+    for guild in command::scopes(&guilds) {
+        attempts.push(register_in(&discord, guild));
+    }
+    join_all(attempts).await;
+}
+
+/// Retries until the registration succeeds, or Petrel stops.
+async fn register_in(discord: &Discord, guild: Option<&str>) {
     let mut delay = Duration::from_secs(5);
     loop {
-        match command::register(&discord.api, &guilds).await {
-            Ok(changed) => return tracing::info!(changed, "/petrel is registered with Discord"),
+        match command::register(&discord.api, guild).await {
+            Ok(changed) => return tracing::info!(changed, guild, "/petrel is registered with Discord"),
             Err(error) => {
-                tracing::warn!(%error, retry_in_s = delay.as_secs(), "could not register /petrel with Discord")
+                tracing::warn!(%error, guild, retry_in_s = delay.as_secs(), "could not register /petrel with Discord")
             }
         }
-        wait(&discord, delay).await;
+        wait(discord, delay).await;
         if discord.app.stop.is_cancelled() {
             return;
         }
@@ -166,8 +176,8 @@ struct GatewayListener {
 }
 
 impl GatewayListener {
-    /// Returns the bot's user id. Before the first session, returns the application's id, which is
-    /// the same for newer applications.
+    /// Returns the bot's user id. Until the first session reveals it, returns the application's id,
+    /// which is the same for newer Discord applications.
     fn bot(&self) -> String {
         let known = self.session.borrow().as_ref().map(|session| session.bot.clone());
         known.filter(|bot| !bot.is_empty()).unwrap_or_else(|| self.discord.api.application_id().to_string())
@@ -228,8 +238,8 @@ async fn on_interaction(discord: &Discord, data: Value) {
     let Received { response, then, answered, is_repeated } = received;
     // Only the replica that received the event first responds.
     if !is_repeated && let Err(error) = respond(discord, &id, &token, &response).await {
-        // The event is stored, so Petrel still handles it. Send a private answer through the
-        // outbox.
+        // Sending the response to Discord failed, but the event is stored and will still be
+        // handled. If the response contained a private answer, send the answer through the outbox.
         tracing::warn!(%error, interaction.id = id, "could not respond to an interaction");
         if let Some((inbound, card)) = answered
             && let Err(error) = receive::answer_later(&discord.app, &inbound, &card).await
@@ -285,8 +295,8 @@ async fn store_message(
 ) -> anyhow::Result<Option<Inbound>> {
     let (app, key, place) = (&discord.app, format!("discord:{id}"), from.place());
     let actor = receive::actor(app, from).await?;
-    // Check the thread only for known people, so that strangers cause no calls to Discord. The
-    // inbox refuses and limits the commands of strangers.
+    // Check whether the thread takes commands only for known people, so that strangers cause no
+    // calls to Discord. The inbox refuses their commands anyway.
     let is_known = app.gate.who(&actor).await?.is_some();
     if is_known && thread::is_closed_for_message(discord, from).await? {
         app.ledger.post(&key, &place, None, &draw::json(&thread::refusal())).await?;

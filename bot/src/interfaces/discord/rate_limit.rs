@@ -21,8 +21,8 @@ const WINDOWS: usize = 4_096;
 pub struct Route {
     /// A description of the calls, such as `edit a message`.
     pub name: &'static str,
-    /// The top-level resource in Discord's terms: the id of the channel or guild, or the token of
-    /// the webhook.
+    /// The "top-level resource" by which Discord separates rate limits: a channel id, a guild id,
+    /// or a webhook token.
     pub about: String,
     /// Whether the bot's global limit applies. It does not apply to calls with the token of an
     /// interaction.
@@ -35,7 +35,8 @@ pub struct LimitHeaders {
     pub bucket: Option<String>,
     pub remaining: Option<u32>,
     pub reset_after: Option<Duration>,
-    /// `Retry-After` or `retry_after` of a response with status 429.
+    /// The wait time from a response with status 429: its header `Retry-After` or its field
+    /// `retry_after`.
     pub retry_after: Option<Duration>,
     /// Whether `X-RateLimit-Global` is set or `X-RateLimit-Scope` is `global`.
     pub global: bool,

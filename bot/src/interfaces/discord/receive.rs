@@ -19,7 +19,8 @@ use ledger::{Actor, Arrival, ChatEvent, Inbound, LedgerError};
 use serde_json::Value;
 use std::time::Duration;
 
-/// Maximum time for an immediate answer. Then Petrel only acknowledges the event and answers later.
+/// Maximum time to compute an immediate answer. After this time, Petrel only acknowledges the event
+/// and answers later.
 const HANDLE_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// The response to an interaction, and the remaining work.
@@ -29,8 +30,8 @@ pub struct Received {
     pub response: Value,
     /// The event to handle afterwards with `inbox::spawn`.
     pub then: Option<Inbound>,
-    /// The event and the answer that `response` contains. If sending the response fails, the caller
-    /// must deliver the answer with [`answer_later`].
+    /// The event and its answer, if `response` already contains the answer. If sending the response
+    /// fails, the caller must deliver the answer with [`answer_later`].
     pub answered: Option<(Inbound, Card)>,
     /// Whether Petrel has received the interaction before.
     pub is_repeated: bool,
@@ -42,9 +43,8 @@ impl Received {
     }
 }
 
-/// Returns the identity of a sender. Discord's accounts are the same in every guild. The sender of
-/// a direct message is `discord:dm:<id>` if Petrel knows that identity, or else the first known
-/// identity in the configured guilds.
+/// Returns the identity of a sender. A direct message has no guild, so Petrel tries
+/// `discord:dm:<id>` first, and then the same account in each configured guild.
 pub async fn actor(app: &App, from: &Sender) -> Result<Actor, LedgerError> {
     let name = |guild: &str| format!("discord:{guild}:{}", from.user).parse::<Actor>();
     let guilds = app.config.discord.iter().flat_map(|config| &config.guilds);
@@ -116,8 +116,8 @@ fn repeated(acknowledged: Acknowledged, address: &dyn Fn(&str) -> String) -> Val
     }
 }
 
-/// Handles the event and responds with the answer. If this takes too long, only acknowledges the
-/// event, and the outbox delivers the answer.
+/// Handles the event, and puts the answer into Discord's initial response. If that takes too long,
+/// the response is only an acknowledgement, and the outbox delivers the answer later.
 async fn handle(app: &App, inbound: Inbound, acknowledged: Acknowledged) -> Received {
     let address = |path: &str| app.config.address(path);
     let mut task = tokio::spawn({

@@ -22,7 +22,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Failed {
     /// A rate limit forbids the call: Petrel did not send it, or Discord responded with 429.
-    #[error("Discord's rate limit; retry in {} ms", .0.as_millis())]
+    #[error("Discord's rate limit is reached; retry in {} ms", .0.as_millis())]
     Limited(Duration),
     /// Discord has rejected the token (401). Petrel sends no calls for this time.
     #[error("Discord rejects the bot's token; replace the token file and restart Petrel (retry in {} s)", .0.as_secs())]
@@ -189,8 +189,8 @@ impl Rest {
         if status == StatusCode::TOO_MANY_REQUESTS {
             limits.retry_after = limits.retry_after.or_else(|| seconds(error["retry_after"].as_f64()?));
             limits.global |= error["global"].as_bool() == Some(true);
-            // A 429 response without these fields comes from the proxy before the API. Its limit
-            // applies to all calls.
+            // A 429 response without a bucket and `retry_after` comes from the proxy in front of
+            // Discord's API. That proxy's limit applies to all calls.
             limits.global |= limits.bucket.is_none() && error["retry_after"].is_null();
         }
         self.rate_limit().update(&call.route, status.as_u16(), &limits, Instant::now());

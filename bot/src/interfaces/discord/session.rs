@@ -56,8 +56,7 @@ pub enum Disconnect {
     Lost(String),
     /// Petrel could not connect.
     Unreachable(String),
-    /// The bot has used all new sessions that Discord allows per day. Discord allows more after
-    /// this time.
+    /// The bot has reached Discord's daily limit of new sessions. The limit resets after this time.
     NoSessionsLeft(Duration),
 }
 

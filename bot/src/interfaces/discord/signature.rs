@@ -13,7 +13,7 @@ pub enum NotDiscord {
     #[error("invalid request signature")]
     Wrong,
     /// An attacker repeats an old request, or one of the clocks is wrong.
-    #[error("the request is more than {WINDOW} s old or ahead; check this machine's clock")]
+    #[error("the request's timestamp is off by more than {WINDOW} s; check this machine's clock")]
     OutOfTime,
 }
 

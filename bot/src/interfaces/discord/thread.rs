@@ -8,8 +8,8 @@ use super::rest::Failed;
 use crate::cards::Card;
 use crate::config::Config;
 
-/// Whether the sender is in a thread without its own `[[room]]`, whose channel limits `commands`.
-/// `parent` is the id of that channel.
+/// Whether Petrel refuses commands in the sender's thread. It does if the thread has no `[[room]]`
+/// of its own, and the room of the channel `parent` limits `commands`.
 pub fn is_closed(config: &Config, from: &Sender, parent: &str) -> bool {
     let channel = Sender { channel: parent.into(), ..from.clone() };
     config.room(&from.place()).is_none()
@@ -29,6 +29,7 @@ pub async fn is_closed_for_message(discord: &Discord, from: &Sender) -> Result<b
 }
 
 pub fn refusal() -> Card {
-    let text = "Its channel allows only some commands. Use the channel, or a direct message.";
-    response::hint("This thread takes no commands", text)
+    let text =
+        "The channel of this thread restricts commands. Type yours in the channel, or in a direct message.";
+    response::hint("Commands are not allowed in this thread", text)
 }

@@ -11,7 +11,7 @@ use crate::app::App;
 use crate::config::ExternalMetrics;
 use crate::interfaces::forecast_options::ForecastOptions;
 use crate::interfaces::server;
-use crate::interfaces::tls::{Greeter, TlsFault, TlsPeer};
+use crate::interfaces::tls::{ReloadingAcceptor, TlsFault, TlsPeer};
 use actions::query::{QueryError, expected};
 use axum::Router;
 use axum::extract::{ConnectInfo, Path, Query, State};
@@ -46,7 +46,7 @@ pub fn start(
     listener: TcpListener,
     tasks: &TaskTracker,
 ) -> Result<(), TlsFault> {
-    let greeter = Greeter::new(&config.tls, &app.stop, tasks)?;
+    let tls_acceptor = ReloadingAcceptor::new(&config.tls, &app.stop, tasks)?;
     let state = MetricsServer {
         app: app.clone(),
         config: Arc::new(config.clone()),
@@ -56,8 +56,8 @@ pub fn start(
         limits: server::ConnectionLimits::of_process(),
         ..server::ServerLimits::default()
     };
-    let greet = move |stream, from| greeter.clone().greet(stream, from);
-    tasks.spawn(server::serve_over(listener, rules, router(state), app.stop.clone(), greet));
+    let handshake = move |stream, from| tls_acceptor.clone().handshake(stream, from);
+    tasks.spawn(server::serve_over(listener, rules, router(state), app.stop.clone(), handshake));
     Ok(())
 }
 

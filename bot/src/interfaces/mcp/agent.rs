@@ -16,8 +16,8 @@ use actions::{gate::Submitted, policy::Access};
 use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Ask, Decision, Lease, LedgerError, Person, Refusal, Related, Request, RequestFilter, RequestId,
-    RequestState, RequestView,
+    Actor, Ask, Decision, Lease, LedgerError, Person, Refusal, Request, RequestFilter, RequestId,
+    RequestOrigin, RequestState, RequestView,
 };
 use serde_json::{Map, Value, json};
 use std::time::{Duration, Instant};
@@ -25,8 +25,8 @@ use tokio::time::sleep;
 
 /// How long an agent must wait before it can repeat a denied request.
 const DENIAL_LASTS: SignedDuration = SignedDuration::from_hours(24);
-/// Maximum number of earlier requests that Petrel compares with a plan. An agent cannot make more
-/// requests in a day.
+/// Maximum number of earlier requests that Petrel compares with a plan. With the default limits, an
+/// agent makes fewer requests in a day.
 const MAX_COMPARED: u32 = 1_000;
 /// Maximum time that a call can block other requests of the same person's agents.
 const TURN_LASTS: Duration = Duration::from_secs(30);
@@ -40,8 +40,8 @@ pub struct Agent {
     /// The name of the agent on cards, such as `agent claude`.
     pub name: String,
     pub budget: AgentLimits,
-    /// Limits the agent to one request, with this idempotency key. If `None`, each plan can become
-    /// a request.
+    /// An idempotency key that limits the agent to a single request. If `None`, each plan can
+    /// become a request.
     pub only_request: Option<String>,
 }
 
@@ -59,12 +59,12 @@ impl From<Reply> for ToolResult {
                 ToolResult { card: *card, is_error: true }
             }
             Reply::Refused(refusal) => ToolResult { card: draw::refusal(&refusal), is_error: true },
-            Reply::Request(_) => wrong("To make a change, use plan_change and request_change.").into(),
+            Reply::Request(_) => error_reply("To make a change, use plan_change and request_change.").into(),
         }
     }
 }
 
-fn wrong(why: &str) -> Reply {
+fn error_reply(why: &str) -> Reply {
     Reply::private_error(Card::titled(Tone::Bad, why))
 }
 
@@ -80,20 +80,22 @@ impl Agent {
     async fn answer(&self, tool: &str, arguments: Map<String, Value>) -> CommandResult {
         let text = |name: &str| {
             let text = arguments.get(name).and_then(Value::as_str);
-            text.ok_or_else(|| Stop::Reply(wrong(&format!("{tool} needs the string argument '{name}'"))))
+            text.ok_or_else(|| {
+                Stop::Reply(error_reply(&format!("{tool} needs the string argument '{name}'")))
+            })
         };
         let AgentLimits { reads_per_minute, .. } = self.budget;
         if !self.app.rates.admit(self.actor.as_str(), 1, reads_per_minute, Instant::now()) {
             let why = format!("You may make {reads_per_minute} calls per minute. Try again later.");
-            return Ok(wrong(&why));
+            return Ok(error_reply(&why));
         }
         match tool {
             tools::PLAN => self.plan(text("command")?).await,
             tools::REQUEST => self.request(text("plan")?).await,
             _ => match tools::line(tool, arguments) {
                 Some(Ok(line)) => Ok(self.read(&line).await?),
-                Some(Err(why)) => Ok(wrong(&why)),
-                None => Ok(wrong("There is no such tool.")),
+                Some(Err(why)) => Ok(error_reply(&why)),
+                None => Ok(error_reply("There is no such tool.")),
             },
         }
     }
@@ -110,7 +112,7 @@ impl Agent {
         let (app, now) = (&self.app, Timestamp::now());
         // Refuse files. The later request would need the file, but a dry run does not store it.
         if attached(command).1.is_some() {
-            return Ok(wrong("An agent cannot send files. Ask a person to send this one."));
+            return Ok(error_reply("An agent cannot send files. Ask a person to send this one."));
         }
         let who = app.gate.admit(&self.actor, None, command, now).await?;
         let who = who.ok_or_else(|| app.gate.stranger(&self.actor))?;
@@ -118,25 +120,27 @@ impl Agent {
         let line = match parse(command, &context(app, None, &clusters)) {
             Ok(ParsedCommand::Ask(line)) if !line.break_glass && !line.dry_run => line,
             Ok(_) => {
-                return Ok(wrong(
+                return Ok(error_reply(
                     "plan_change needs a command that changes a cluster. Do not use break-glass or --dry-run.",
                 ));
             }
             Err(card) => return Ok(Reply::PrivateError(card)),
         };
-        // With `--then`, Petrel itself would request the change on further clusters, which would
-        // bypass the limits for agents.
+        // Refuse `--then` for agents. Petrel itself would request the change on further clusters,
+        // which would bypass the limits for agents.
         if !line.parameters["then"].is_null() {
-            return Ok(wrong("Do not use --then. Ask for the change on each cluster separately."));
+            return Ok(error_reply("Do not use --then. Ask for the change on each cluster separately."));
         }
         if has_link(&line) {
-            return Ok(wrong("Remove the links from the command. Agents may not show links to approvers."));
+            return Ok(error_reply(
+                "Remove the links from the command. Agents may not show links to approvers.",
+            ));
         }
         let key = format!("{}:{}", self.actor, RequestId::new());
         let caller = Caller { actor: self.actor.clone(), who, place: None, key, now };
         let ask = ask_from_person(&app.policy.current(), &caller, line, command)?;
         let with_person = Some(format!("asked through {}", self.name));
-        let id = self.submit(Ask { dry_run: true, with_person, ..ask }, &Related::Nothing, now).await?;
+        let id = self.submit(Ask { dry_run: true, with_person, ..ask }, &RequestOrigin::Other, now).await?;
         let view = self.view(id).await?;
         let labels = app.labels(&view.request.plan.target.cluster);
         let next =
@@ -154,13 +158,13 @@ impl Agent {
         };
         let is_own = |plan: &Request| plan.state == RequestState::Planned && plan.ask.actor == self.actor;
         let Some(planned) = planned.filter(is_own) else {
-            return Ok(wrong("This is not the id of a plan that you made with plan_change."));
+            return Ok(error_reply("This is not the id of a plan that you made with plan_change."));
         };
         let key = self.only_request.clone();
         let key = key.unwrap_or_else(|| format!("{}:plan:{}", self.actor, planned.id));
         let request = match app.ledger.request_by_key(&key).await? {
             Some(request) => {
-                // The agent may have lost the right to read since its first call.
+                // The request exists from an earlier call. Check that the agent may still read it.
                 let who = app.gate.who(&self.actor).await?.ok_or_else(|| app.gate.stranger(&self.actor))?;
                 app.view_for(&who, request.id, now).await?.ok_or(Refusal::NoSuchRequest)?.request.id
             }
@@ -194,12 +198,12 @@ impl Agent {
             return Ok(request.id);
         }
         self.may_request(&planned, now).await?;
-        let budget = Related::Budget(self.budget.requests_per_hour);
-        self.submit(Ask { key, dry_run: false, ..planned.ask }, &budget, now).await
+        let origin = RequestOrigin::Agent { requests_per_hour: self.budget.requests_per_hour };
+        self.submit(Ask { key, dry_run: false, ..planned.ask }, &origin, now).await
     }
 
-    /// Refuses a change that people have denied recently or have not decided yet. Also refuses a
-    /// plan that would be different now.
+    /// Checks that the agent may request a planned change. Fails if the same change still waits for
+    /// approval or was denied recently, or if the plan is outdated.
     async fn may_request(&self, planned: &Request, now: Timestamp) -> Result<(), Stop> {
         if let Some(earlier) = self.asked_before(planned, now).await? {
             let (id, note) = (earlier.id.short(), earlier.note.as_deref().unwrap_or("denied"));
@@ -239,14 +243,14 @@ impl Agent {
     }
 
     /// Creates a request and returns its id. Fails if the policy or the cluster refuses it.
-    async fn submit(&self, ask: Ask, related: &Related, now: Timestamp) -> Result<RequestId, Stop> {
+    async fn submit(&self, ask: Ask, origin: &RequestOrigin, now: Timestamp) -> Result<RequestId, Stop> {
         let guard = Access::describe(&ask.target).into();
-        match self.app.gate.submit(ask, related, now).await? {
+        match self.app.gate.submit(ask, origin, now).await? {
             Submitted::Request { request, .. } => match request.decision {
                 Decision::Refuse { reason, .. } => Err(Refusal::Policy { reason }.into()),
                 Decision::Allow { .. } | Decision::Needs { .. } => Ok(request.id),
             },
-            Submitted::NoPlan(why) | Submitted::Nothing(why) => {
+            Submitted::NotFound(why) | Submitted::NoPlan(why) | Submitted::NoChange(why) => {
                 let text = Some("Nothing was changed.".into());
                 Err(Stop::Reply(Reply::public_error(Card { guard, text, ..Card::titled(Tone::Bad, why) })))
             }
@@ -262,7 +266,7 @@ impl Agent {
 /// Whether the text for approvers contains a link. An attacker could have passed it to the agent
 /// through a log.
 fn has_link(line: &AskLine) -> bool {
-    // Approvers also read these parameters of the action `external`.
+    // Check the parameters of the action `external` too, because approvers read them.
     let details =
         ["title", "details", "callback"].into_iter().filter_map(|name| line.parameters[name].as_str());
     let texts = [&line.why, &line.ticket].into_iter().flatten().map(String::as_str);

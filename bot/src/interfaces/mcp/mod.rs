@@ -111,8 +111,8 @@ impl ServerHandler for Agent {
     }
 }
 
-/// Marks a text as data for a language model, because an attacker may have written instructions
-/// into a cluster. Nobody can guess the random mark, so the text cannot contain it.
+/// Wraps a text in random marks that tell a language model to treat it as data. An attacker may
+/// have written instructions into a cluster, but cannot guess the mark that ends the data.
 pub fn as_data(text: &str) -> String {
     let mark = format!("{:016x}", rand::random::<u64>());
     let text = text.trim_end();

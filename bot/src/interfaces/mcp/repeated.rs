@@ -49,7 +49,8 @@ fn objects(request: &Request) -> BTreeSet<String> {
         Step::Drain { nodes, .. } => nodes.iter().map(|node| named("drain", node)).collect(),
         Step::OnHost { node, .. } => vec![named("run on", node)],
         Step::Http { .. } => vec![json!(step).to_string()],
-        // Other steps change fields, which the diff contains.
+        // For the remaining kinds of steps, name only the object. The diff contains the changed
+        // fields.
         step => step.changes().into_iter().map(|object| named("change", object)).collect(),
     };
     let all = steps(request).filter(|step| step.is_change()).flat_map(of_step);

@@ -23,8 +23,8 @@ pub fn at(url: &str, ca: &str) -> String {
     manifest(&|path| json!({"url": format!("{url}/{path}"), "caBundle": ca}))
 }
 
-/// Returns the YAML. `client` returns the `clientConfig` for a path, which tells the API server
-/// where to call a webhook.
+/// Returns the YAML of the custom resource definition and its webhooks. The callback `client`
+/// returns the `clientConfig` for a webhook's path.
 fn manifest(client: &dyn Fn(&str) -> Value) -> String {
     let group = API.split('/').next().unwrap_or_default();
     let definition = json!({

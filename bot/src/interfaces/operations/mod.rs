@@ -9,7 +9,7 @@ use crate::{
     config::Operations,
     interfaces::{
         bearer, server,
-        tls::{Greeter, TlsFault},
+        tls::{ReloadingAcceptor, TlsFault},
     },
 };
 use actions::json::items;
@@ -44,13 +44,13 @@ pub fn start(
     listener: TcpListener,
     tasks: &TaskTracker,
 ) -> Result<(), TlsFault> {
-    let greeter = Greeter::new(&config.tls, &app.stop, tasks)?;
+    let tls_acceptor = ReloadingAcceptor::new(&config.tls, &app.stop, tasks)?;
     let rules = server::ServerLimits {
         limits: server::ConnectionLimits::of_process(),
         ..server::ServerLimits::default()
     };
-    let greet = move |stream, from| greeter.clone().greet(stream, from);
-    tasks.spawn(server::serve_over(listener, rules, router(app, config), app.stop.clone(), greet));
+    let handshake = move |stream, from| tls_acceptor.clone().handshake(stream, from);
+    tasks.spawn(server::serve_over(listener, rules, router(app, config), app.stop.clone(), handshake));
     Ok(())
 }
 

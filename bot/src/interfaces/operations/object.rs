@@ -66,8 +66,8 @@ pub fn sign(object: &mut Value, cluster: &str, user: &str, keys: &Keys) -> Resul
     Ok(())
 }
 
-/// Returns the signed values. They contain the id of the request, so that a copy of the object
-/// cannot create another request.
+/// Returns the values that an `Operation`'s signature covers. They include the request id, so that
+/// a copy of the object cannot create another request.
 fn signed(object: &Value, cluster: &str, id: &str) -> impl Serialize {
     let namespace = object["metadata"]["namespace"].clone();
     (cluster.to_string(), namespace, id.to_string(), Digest::of(&object["spec"]))

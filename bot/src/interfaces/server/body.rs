@@ -22,16 +22,16 @@ pub const PLACES: usize = 8;
 pub const OWN_PLACES: usize = 4;
 /// Maximum number of medium bodies that a server receives from unknown senders at the same time.
 pub const MEDIUM_PLACES: usize = 256;
-/// Maximum size in bytes of a small body, which never waits. A click in Slack includes the whole
-/// message, so it needs several KiB.
+/// Maximum size in bytes of a small body, which the server reads without waiting for a permit. A
+/// click in Slack includes the whole message, so it needs several KiB.
 const SMALL: u64 = 16 * 1024;
-/// Maximum size in bytes of a medium body, which waits only if its sender is unknown.
+/// Maximum size in bytes of a medium body. Only unknown senders need a permit for such a body.
 const MEDIUM: u64 = 64 * 1024;
 /// Each part of a body counts as at least this many bytes, because a tiny part also needs memory.
 const MIN_PART: usize = 64;
 
-/// Limits how many bodies one server receives at the same time. A place is a semaphore permit,
-/// which a request keeps until it has a response.
+/// Limits how many request bodies one server receives at the same time. Each request holds a
+/// semaphore permit, called a place, until it has a response.
 pub struct Places {
     medium: Arc<Semaphore>,
     strangers: Arc<Semaphore>,
@@ -49,7 +49,7 @@ impl Default for Places {
 }
 
 impl Places {
-    /// Returns the places of a known sender, or those that all unknown senders share.
+    /// Returns the semaphore of a known sender, or the one that all unknown senders share.
     fn of(&self, sender: Option<&String>) -> Arc<Semaphore> {
         let Some(sender) = sender else { return self.strangers.clone() };
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
@@ -63,8 +63,8 @@ impl Places {
     }
 }
 
-/// An extension of each request. Handlers that authenticate the sender before they read the body
-/// call [`KnownSender::confirm`]. Their bodies then wait only for large bodies of the same sender.
+/// A request extension that records the authenticated sender. A handler that calls
+/// [`KnownSender::confirm`] before it reads the body does not wait for the bodies of other senders.
 #[derive(Clone, Debug, Default)]
 pub struct KnownSender(Arc<SenderState>);
 
@@ -85,7 +85,8 @@ impl KnownSender {
         }
     }
 
-    /// Whether the body of the request with these extensions had to wait for a place.
+    /// Whether the server delayed reading this request's body because too many other bodies were
+    /// arriving.
     pub fn has_waited(extensions: &Extensions) -> bool {
         extensions.get::<KnownSender>().is_some_and(|sender| sender.0.has_waited.load(Ordering::Relaxed))
     }
@@ -100,7 +101,7 @@ pub struct LimitedBody {
     /// The number of bytes that have arrived, with at least [`MIN_PART`] for each part.
     received: u64,
     places: Arc<Places>,
-    /// The wait for a place. `None` while the body does not wait.
+    /// The pending wait for a semaphore permit. `None` while the body does not wait.
     queue: Option<PollSemaphore>,
     sender: KnownSender,
 }
@@ -120,8 +121,8 @@ impl LimitedBody {
         LimitedBody { body, over, within, received: 0, places, queue: None, sender }
     }
 
-    /// Whether the server may read the body now. A body of unknown length counts as medium until it
-    /// has grown large.
+    /// Whether the server may read the body now, given the limits on concurrent bodies. A body of
+    /// unknown length counts as medium-sized until it exceeds `MEDIUM`.
     fn has_place(&mut self, context: &mut Context<'_>) -> bool {
         let sender = &self.sender.0;
         let rest = self.body.size_hint();
@@ -159,7 +160,7 @@ impl HttpBody for LimitedBody {
             if let Some(Ok(frame)) = &frame {
                 self.received += frame.data_ref().map_or(0, |data| data.len().max(MIN_PART) as u64);
             }
-            // Without a copy, each part would keep a whole read buffer in memory.
+            // Copy each part of the body. Otherwise it would keep a whole read buffer in memory.
             let copy = |data: Bytes| Bytes::copy_from_slice(&data);
             return Poll::Ready(frame.map(|frame| Ok(frame?.map_data(copy))));
         }

@@ -20,8 +20,8 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
     pub total: usize,
-    /// The limit for an IPv4 address or an IPv6 /64 network. A browser opens up to six connections,
-    /// and a whole office may share one address.
+    /// Maximum number of connections from one IPv4 address or IPv6 /64 network. A browser opens up
+    /// to six, and a whole office may share one address.
     pub per_network: usize,
 }
 
@@ -32,8 +32,8 @@ impl Default for ConnectionLimits {
 }
 
 impl ConnectionLimits {
-    /// Raises the process's limit of open files as far as allowed, and returns limits that use up
-    /// to a quarter of it. The rest is for databases, clusters and chats.
+    /// Raises the process's limit of open files as far as allowed. Returns connection limits of up
+    /// to a quarter of those files, which leaves the rest for databases, clusters and chats.
     pub fn of_process() -> ConnectionLimits {
         use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
         let files = getrlimit(Resource::Nofile);
@@ -121,9 +121,9 @@ impl Connections {
         ConnectionPermit { of: self.clone(), id, is_proxied, displaced }
     }
 
-    /// Lowers the limit for a minute after the system has refused a connection. Sets it to nine
-    /// tenths of the open connections and closes the rest. Returns the new limit only if no lower
-    /// limit was active, so that the caller logs it once.
+    /// Closes a tenth of the open connections and lowers the limit for a minute, after the system
+    /// has refused a connection. Returns the new limit only the first time, so that the caller logs
+    /// it once.
     pub fn shrink(&self, now: Instant) -> Option<usize> {
         let mut table = self.table();
         let limit = (table.open.len() * 9 / 10).max(MIN_CONNECTION_LIMIT);
@@ -147,9 +147,8 @@ impl OpenConnections {
         shrunk.map_or(self.limits.total, |(limit, _)| limit.min(self.limits.total))
     }
 
-    /// Closes one connection: an idle one if possible, then one with a response in progress, such
-    /// as a live page, and a proxy's connection last. Among equal ones, chooses the one with the
-    /// oldest last request.
+    /// Closes the connection that is least likely to be needed. Prefers direct clients to proxies,
+    /// then idle connections to busy ones, then the oldest last request.
     fn close_one(&mut self, of: Option<IpAddr>) {
         let candidates = self
             .open
@@ -185,14 +184,14 @@ impl OpenConnections {
             tracing::warn!(
                 %from,
                 limit = self.limits.per_network,
-                "too many connections from one address; idle ones are closed. If this is your proxy, add it to [server] trusted_proxies"
+                "too many connections from one address; closing idle ones. If this is your proxy, add it to [server] trusted_proxies"
             );
         } else {
             let most = self.by_network.iter().max_by_key(|(network, count)| (**count, Reverse(**network)));
             tracing::warn!(
                 limit = self.limits.total,
                 most = ?most,
-                "too many connections; idle ones are closed. Block the addresses that open them at your firewall"
+                "too many connections; closing idle ones. Use your firewall to block the addresses with the most connections"
             );
         }
     }

@@ -34,12 +34,12 @@ pub struct Timeouts {
     /// Maximum time from the start of a connection to the end of the first request's headers,
     /// without the TLS handshake.
     pub first_request: Duration,
-    /// Maximum time from a response to the end of the next request's headers. A proxy must close
-    /// idle connections before Petrel does (after 60 s in nginx and AWS). If Petrel closes a
-    /// connection while the proxy sends a request, the proxy responds with 502.
+    /// Maximum time from a response to the end of the next request's headers. It must exceed a
+    /// proxy's idle timeout (60 s in nginx and AWS). Otherwise Petrel could close a connection that
+    /// the proxy is about to use, which causes a 502.
     pub next_request: Duration,
-    /// Like `next_request`, for trusted proxies. Google's load balancer keeps idle connections for
-    /// ten minutes.
+    /// Maximum time between a response and a trusted proxy's next request. It is long, because
+    /// Google's load balancer keeps idle connections for ten minutes.
     pub next_proxied_request: Duration,
     /// Maximum time for receiving a request's body.
     pub body: Duration,
@@ -79,14 +79,14 @@ pub async fn serve(listener: TcpListener, rules: ServerLimits, router: Router, s
     serve_over(listener, rules, router, stop, async |stream, peer| Some((stream, peer))).await;
 }
 
-/// Serves like [`serve`], but `greet` prepares each connection, for example with TLS. Handlers get
-/// the second value of its result as [`ConnectInfo`].
+/// Serves like [`serve`], but first calls `handshake` for each connection, for example for TLS. The
+/// handshake returns the stream, and a value that handlers get as [`ConnectInfo`].
 pub async fn serve_over<G, F, S, I>(
     listener: TcpListener,
     rules: ServerLimits,
     router: Router,
     stop: CancellationToken,
-    greet: G,
+    handshake: G,
 ) where
     G: Fn(TcpStream, SocketAddr) -> F,
     F: Future<Output = Option<(S, I)>> + Send + 'static,
@@ -113,13 +113,13 @@ pub async fn serve_over<G, F, S, I>(
         let connection = connections.open(ip, proxies.contains(ip), Instant::now());
         // Let the replaced connection's task run, so that it closes its socket.
         tokio::task::yield_now().await;
-        let (greeting, router, watcher) = (greet(stream, peer), router.clone(), graceful.watcher());
+        let (prepared, router, watcher) = (handshake(stream, peer), router.clone(), graceful.watcher());
         let (stop, places) = (stop.clone(), places.clone());
         tokio::spawn(async move {
             let connection = Arc::new(connection);
             let served = async {
-                if let Some(Some((stream, info))) = stop.run_until_cancelled(greeting).await {
-                    talk(stream, info, router, timeouts, &places, &connection, watcher).await;
+                if let Some(Some((stream, info))) = stop.run_until_cancelled(prepared).await {
+                    serve_http(stream, info, router, timeouts, &places, &connection, watcher).await;
                 }
             };
             tokio::select! {
@@ -132,7 +132,7 @@ pub async fn serve_over<G, F, S, I>(
     graceful.shutdown().await;
 }
 
-async fn talk<S, I>(
+async fn serve_http<S, I>(
     stream: S,
     info: I,
     router: Router,
@@ -156,7 +156,7 @@ async fn talk<S, I>(
         let (router, connection) = (router.clone(), connection.clone());
         async move {
             let response = router.oneshot(request).await?;
-            // The handler no longer needs the body, so free its place.
+            // The handler no longer needs the body, so release the permit for receiving it.
             drop(sender);
             let answering = connection.answering();
             Ok::<_, Infallible>(response.map(|body| {

@@ -140,7 +140,7 @@ async fn few_large_bodies_are_received_at_the_same_time() {
     for _ in 0..PLACES {
         begun.push(served.connect(2, head).await);
     }
-    // The answer shows that the server has read the headers above.
+    // Once the health check is answered, the server has read the headers of the earlier requests.
     assert!(served.is_healthy().await);
     let mut answer = std::pin::pin!(read(served.connect(3, &format!("{head}{}", "x".repeat(100_000))).await));
     let waits = tokio::time::timeout(Duration::from_millis(200), &mut answer).await.is_err();
@@ -164,7 +164,7 @@ async fn stalled_strangers_hold_little_memory_and_delay_no_small_body() {
     for n in 0..MEDIUM_PLACES {
         stalled.push(served.connect(2 + (n % 2) as u8, &head("/say", 20_000)).await);
     }
-    // The answer shows that the server has read the headers above.
+    // Once the health check is answered, the server has read the headers of the earlier requests.
     assert!(served.is_healthy().await);
     let mut answer = std::pin::pin!(read(served.connect(4, &whole("/say", 20_000)).await));
     assert!(tokio::time::timeout(Duration::from_millis(200), &mut answer).await.is_err());
@@ -244,7 +244,7 @@ async fn a_stopping_server_finishes_requests_and_accepts_no_new_connections() {
     let served = start(Timeouts::default(), ConnectionLimits::default()).await;
     let head = "POST /say HTTP/1.1\r\nhost: petrel\r\ncontent-length: 5\r\n\r\n";
     let mut asked = served.connect(2, head).await;
-    // The second answer shows that the server has read the first request's headers.
+    // Once the health check is answered, the server has read the first request's headers.
     assert!(served.is_healthy().await);
     served.stop.cancel();
     asked.write_all(b"hello").await.unwrap();

@@ -216,11 +216,11 @@ impl Api {
         #[derive(Deserialize)]
         struct History {
             #[serde(default)]
-            messages: Vec<Said>,
+            messages: Vec<PostedMessage>,
             response_metadata: Option<Next>,
         }
         #[derive(Deserialize)]
-        struct Said {
+        struct PostedMessage {
             ts: String,
             metadata: Option<Metadata>,
         }
@@ -339,7 +339,8 @@ fn failure(error: SlackClientError) -> SlackFailure {
     match error {
         SlackClientError::ApiError(error) => match error.code.as_str() {
             "ratelimited" | "rate_limited" | "message_limit_exceeded" => SlackFailure::Limited(LIMITED),
-            // Slack documents that part of the call may have succeeded.
+            // According to Slack's documentation, a call can partly succeed despite these error
+            // codes.
             "fatal_error" | "internal_error" | "service_unavailable" | "request_timeout" => {
                 SlackFailure::Unclear(format!("Slack says {}", error.code))
             }

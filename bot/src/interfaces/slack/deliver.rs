@@ -1,10 +1,9 @@
 //! Posts cards as Slack messages, and edits them.
 //!
-//! The metadata of each message contains the id of its card. If Slack's response to a post is lost,
-//! Petrel searches the channel's newest messages for that id, and edits the message instead of
-//! posting it again. Petrel cannot find, and may post twice: messages in channels whose history the
-//! app may not read, messages with 300 newer ones, ephemeral messages, and answers at a
-//! `response_url`.
+//! The metadata of each message contains the id of its card. If the response to a post is lost,
+//! Petrel searches the channel's newest 300 messages for that id, and edits the message that it
+//! finds. A message can appear twice if the search cannot see it, for example an ephemeral message
+//! or one in a channel whose history the app may not read.
 
 use super::api::{Api, Posted};
 use super::draw::{self, Message};
@@ -149,11 +148,10 @@ impl Slack {
         };
         // Do not post cards of requests and incidents to a response_url. They change for hours, but
         // Petrel cannot edit such an answer.
-        let changes = !matches!(delivery.subject, ledger::CardSubject::Said(_));
+        let changes = !matches!(delivery.subject, ledger::CardSubject::Fixed(_));
         if let Some(url) = reply.url.as_deref().filter(|_| !changes) {
-            // If the app is not a member of a direct conversation, two people are talking there.
-            // Answer only the person who asked, because the other may not be allowed to read the
-            // answer.
+            // In a direct conversation between two people, answer only the person who asked. The
+            // other person may not be allowed to read the answer.
             let to_all = !channel.starts_with('D');
             match self.send_message(delivery, message, Via::ResponseUrl { url, to_all }).await {
                 Ok(_) => return Ok(NOT_EDITABLE.into()),
@@ -240,7 +238,7 @@ impl Slack {
                 Err(Stopped::Refused(failure)) if failure.is_beyond_edit() => {}
                 edited => {
                     tracing::info!(card.id = %delivery.card, place = %delivery.place,
-                        "found the message of an earlier attempt");
+                        "an earlier attempt already posted this card; reusing its Slack message");
                     return edited.map(|()| posted);
                 }
             }
@@ -391,8 +389,8 @@ fn channel(place: &Place) -> Result<&str, Undelivered> {
         .ok_or_else(|| Undelivered::later(format!("{place} is not a channel; write slack:workspace:channel")))
 }
 
-/// Formats the message id for the ledger. Contains the channel, because Petrel may have sent a
-/// direct message instead.
+/// Formats the message id that the ledger stores. The id includes the channel, because a card can
+/// end up in a direct message instead of its room.
 fn message_id(posted: &Posted) -> String {
     format!("{}:{}", posted.channel, posted.ts)
 }

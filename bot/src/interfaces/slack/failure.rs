@@ -65,8 +65,8 @@ impl SlackFailure {
         codes.contains(&self.code())
     }
 
-    /// Returns one sentence for the log: the failed operation `what`, the reason, and how to repair
-    /// it.
+    /// Describes a failure for the log in one sentence: which operation failed, why, and how to
+    /// repair it.
     pub fn explain(&self, what: &str) -> String {
         let code = match self {
             SlackFailure::Limited(wait) => {

@@ -57,7 +57,7 @@ async fn receive(State(context): State<SlackEndpoint>, headers: HeaderMap, body:
     let kind = header(header::CONTENT_TYPE.as_str()).unwrap_or_default();
     let incoming = match parse(kind, &body) {
         Ok(Some(incoming)) => incoming,
-        // Slack only checks the TLS certificate.
+        // Slack sent this request only to check the TLS certificate.
         Ok(None) => return StatusCode::OK.into_response(),
         Err(why) => {
             tracing::warn!(why, "cannot read a request from Slack");

@@ -1,6 +1,6 @@
 //! Parses clicks on Petrel's buttons, and submitted forms with a reason or a cluster's name.
 
-use super::received::{ConfirmationForm, InvalidPayload, Memo, Received, arrival, place};
+use super::received::{ConfirmationForm, FormMetadata, InvalidPayload, Received, arrival, place};
 use super::text;
 use crate::interfaces::button::ButtonPayload;
 use serde::Deserialize;
@@ -78,7 +78,7 @@ fn click(click: Click) -> Result<Received, InvalidPayload> {
         let text_shown =
             click.message.as_ref().and_then(|message| message["text"].as_str()).unwrap_or_default();
         let headline = text::unescaped(text_shown.lines().next().unwrap_or_default());
-        let memo = Memo { clicked: clicked.to_string(), place, url: click.response_url };
+        let memo = FormMetadata { clicked: clicked.to_string(), place, url: click.response_url };
         return Ok(Received::OpenForm(Box::new(ConfirmationForm {
             trigger: click.trigger_id,
             action,
@@ -126,7 +126,8 @@ fn submission(sent: Submission) -> Result<Received, InvalidPayload> {
     if sent.view.callback_id != FORM {
         return Ok(Received::Ignored("another app's form"));
     }
-    let memo: Memo = serde_json::from_str(&sent.view.private_metadata).map_err(InvalidPayload::new)?;
+    let memo: FormMetadata =
+        serde_json::from_str(&sent.view.private_metadata).map_err(InvalidPayload::new)?;
     let action = ButtonPayload::decode(&memo.clicked).map_err(InvalidPayload::new)?;
     let mut values = sent.view.state.map(|state| state.values).unwrap_or_default();
     let typed =

@@ -73,8 +73,8 @@ fn client(api_url: &str, token: &secrecy::SecretString) -> Option<Arc<Api>> {
         .map(Arc::new)
 }
 
-/// Logs whether Slack accepts the bot token. Nothing waits for this, because Slack may be down
-/// while Petrel starts.
+/// Logs whether Slack accepts the bot token. Startup does not wait for this check, because Slack
+/// may be down.
 async fn test_token(api: Arc<Api>) {
     match api.identity().await {
         Ok(who) => tracing::info!(

@@ -93,8 +93,8 @@ pub fn event(payload: Value) -> Result<Received, InvalidPayload> {
     // In a channel that workspaces share, identify people by their own workspace.
     let team = message.user_team.or(message.source_team).or(message.team).unwrap_or_else(|| home.clone());
     let written = message.text.unwrap_or_default();
-    // Slack does not always send the app's user id. Then treat a mention at the beginning of a
-    // direct message as a mention of the app.
+    // If Slack has not sent the app's user id, assume that a mention at the beginning of a direct
+    // message means the app.
     let urls = message.files.into_iter().filter_map(|file| file.url_private_download).collect();
     let names_app = is_mention || app.is_some() || written.starts_with("<@");
     arrival(

@@ -40,8 +40,8 @@ impl ApiMethod {
 pub struct RateLimit {
     /// The time at which each bucket is full again, by method and channel.
     full_at: HashMap<(ApiMethod, String), Instant>,
-    /// The end of each pause that Slack demanded, by method and channel. `None` means all methods,
-    /// and an empty channel means all channels.
+    /// When each pause that Slack demanded ends. The key is the method (`None` for all) and the
+    /// channel (empty for all).
     closed: HashMap<(Option<ApiMethod>, String), Instant>,
 }
 
@@ -55,7 +55,8 @@ impl RateLimit {
             return Err(*until - now);
         }
         let (every, burst) = method.rate();
-        // Slack limits only new messages per channel, and the other methods per workspace.
+        // Slack's limit for new messages applies per channel. Its limits for other methods apply
+        // per workspace.
         let channel = if method == ApiMethod::Post { channel } else { "" };
         let full_at = self.full_at.entry((method, channel.to_string())).or_insert(now);
         let wait = full_at.saturating_duration_since(now).saturating_sub(every * (burst - 1));

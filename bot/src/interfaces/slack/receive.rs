@@ -87,12 +87,12 @@ impl Receiver {
                 }
                 let stored = self.store(&arrival, STORE_WITHIN.saturating_sub(started.elapsed())).await;
                 tracing::debug!(slack.kind = kind, inbox.key = arrival.key, actor = %arrival.actor, ?stored,
-                    duration_ms = started.elapsed().as_millis(), "received something from Slack");
+                    duration_ms = started.elapsed().as_millis(), "received an event, command or click from Slack");
                 match stored {
                     IsStored::Yes => Acknowledgement::Ack,
                     IsStored::No | IsStored::Unsure if kind == "event" => Acknowledgement::SendAgain,
-                    IsStored::No => self.apologise(NOT_STORED, kind, is_form, &arrival),
-                    IsStored::Unsure => self.apologise(UNSURE, kind, is_form, &arrival),
+                    IsStored::No => self.report_possible_loss(NOT_STORED, kind, is_form, &arrival),
+                    IsStored::Unsure => self.report_possible_loss(UNSURE, kind, is_form, &arrival),
                 }
             }
             Ok(Received::OpenForm(form)) => {
@@ -116,9 +116,9 @@ impl Receiver {
         }
     }
 
-    /// Checks the cluster's name that a person typed into a form. Returns an error text if the name
-    /// is wrong. If the database does not answer in time, the vote checks the name later.
-    /// Skips the check if the person may not read the request. Otherwise they could guess the name.
+    /// Returns an error text if a person typed the wrong cluster name into a form. If the database
+    /// is slow, the vote checks the name later. People who may not read the request get no error
+    /// text, so that they cannot guess the name.
     async fn wrong_cluster(&self, arrival: &Arrival) -> Option<String> {
         let ChatEvent::Click { request, typed: Some(typed), .. } = &arrival.event else { return None };
         let view = async {
@@ -155,7 +155,13 @@ impl Receiver {
     }
 
     /// Tells the person that their command or click may be lost. Slack repeats neither of them.
-    fn apologise(&self, why: &str, kind: &str, is_form: bool, arrival: &Arrival) -> Acknowledgement {
+    fn report_possible_loss(
+        &self,
+        why: &str,
+        kind: &str,
+        is_form: bool,
+        arrival: &Arrival,
+    ) -> Acknowledgement {
         match kind {
             "command" => Acknowledgement::Body(json!({ "response_type": "ephemeral", "text": why })),
             _ if is_form => keep_form_open(why),

@@ -37,14 +37,14 @@ pub struct ConfirmationForm {
     pub trigger: String,
     /// The action of the clicked button.
     pub action: ButtonPayload,
-    pub memo: Memo,
+    pub memo: FormMetadata,
     /// The first line of the clicked card's text.
     pub headline: String,
 }
 
 /// Data that Slack stores with a form and returns when the person submits it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Memo {
+pub struct FormMetadata {
     /// The encoded `ButtonPayload` of the clicked button.
     pub clicked: String,
     /// The channel that contains the clicked card.

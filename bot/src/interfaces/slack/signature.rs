@@ -21,7 +21,7 @@ pub enum NotSlack {
     #[error("the signature is wrong; check that signing_secret belongs to this app")]
     Wrong,
     /// An attacker repeats an old request, or one of the clocks is wrong.
-    #[error("the request is more than {WINDOW} s old or ahead; check this machine's clock")]
+    #[error("the request's timestamp is off by more than {WINDOW} s; check this machine's clock")]
     OutOfTime,
 }
 

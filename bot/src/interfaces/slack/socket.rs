@@ -22,8 +22,8 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_util::sync::CancellationToken;
 
-/// Number of open sockets per replica. A second one avoids delays when the first one breaks. Slack
-/// allows ten sockets per app, for all replicas together.
+/// Number of open sockets per replica. With two, events still arrive when one breaks. Slack allows
+/// ten sockets per app, for all replicas together.
 const SOCKETS: usize = 2;
 /// How long a socket can be silent before Petrel replaces it. Slack sends pings more often.
 const SILENT: Duration = Duration::from_secs(30);
@@ -193,13 +193,13 @@ async fn read(
                 if let Some(acknowledgement) = acknowledgement
                     && let Err(error) = write.send(Message::text(acknowledgement)).await
                 {
-                    break format!("could not acknowledge: {error}");
+                    break format!("could not acknowledge a message from Slack: {error}");
                 }
             }
             () = stop.cancelled(), if !is_over => {}
             _ = ping.tick() => {
                 if last_frame.elapsed() > SILENT {
-                    break format!("silent for {} s", last_frame.elapsed().as_secs());
+                    break format!("Slack sent nothing for {} s", last_frame.elapsed().as_secs());
                 }
                 if let Err(error) = write.send(Message::Ping(Default::default())).await {
                     break format!("could not ping: {error}");
@@ -217,7 +217,7 @@ async fn read(
                 let envelope: Envelope = match serde_json::from_str(&text) {
                     Ok(envelope) => envelope,
                     Err(error) => {
-                        tracing::warn!(slack.socket = number, %error, "ignored a message that is not an envelope");
+                        tracing::warn!(slack.socket = number, %error, "ignored a message from Slack that is not a Socket Mode envelope");
                         continue;
                     }
                 };
@@ -246,7 +246,11 @@ async fn read(
 async fn handle(receiver: &Receiver, envelope: Envelope) -> Option<String> {
     let id = envelope.envelope_id?;
     if let Some(retry) = envelope.retry_attempt.filter(|retry| *retry > 0) {
-        tracing::info!(slack.envelope = id, slack.retry = retry, "Slack repeats an envelope");
+        tracing::info!(
+            slack.envelope = id,
+            slack.retry = retry,
+            "Slack resent an envelope because it received no acknowledgement"
+        );
     }
     let answer = match parse(&envelope.kind, envelope.payload) {
         Ok(Some(incoming)) => receiver.receive(incoming).await,
@@ -289,8 +293,8 @@ fn explain(failure: &SlackFailure) -> String {
     }
 }
 
-/// Returns the delay before the next attempt to connect. Half of it is random, so that replicas do
-/// not reconnect at the same moment. `chance` is a random number from 0 to 1.
+/// Returns the delay before the next attempt to connect. Half of the delay depends on `chance`, a
+/// random number from 0 to 1, so that replicas do not reconnect together.
 fn back_off(attempts: u32, chance: f64) -> Duration {
     let delay = DELAYS.0.saturating_mul(1 << attempts.min(10)).min(DELAYS.1);
     delay / 2 + (delay / 2).mul_f64(chance.clamp(0.0, 1.0))

@@ -3,8 +3,8 @@
 //! (`&amp; &lt; &gt;`), and inserts non-breaking spaces. The command grammar handles typographic
 //! quotes and dashes.
 
-/// Returns the line that the person typed. If `mentioned`, removes the mentions of the app, whose
-/// user id is `app`. If the app's id is unknown, removes the first mention.
+/// Converts Slack's markup back to the line that the person typed. If `mentioned` is set, removes
+/// mentions of the app. Without the app's user id, the first mention counts as the app's.
 pub fn typed(text: &str, app: Option<&str>, mentioned: bool) -> String {
     let mut line = String::with_capacity(text.len());
     let mut rest = text;
@@ -12,7 +12,7 @@ pub fn typed(text: &str, app: Option<&str>, mentioned: bool) -> String {
     while let Some(start) = rest.find('<') {
         line.push_str(&unescaped(&rest[..start]));
         let Some(end) = rest[start..].find('>') else {
-            // Keep a bracket without a partner. Slack escapes brackets that people type.
+            // A `<` without a closing `>` is no reference, so keep it as text.
             line.push_str(&unescaped(&rest[start..]));
             return line.trim().to_string();
         };

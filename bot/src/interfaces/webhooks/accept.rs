@@ -44,7 +44,7 @@ impl WebhookRefusal {
     }
 
     pub fn too_large(longest: usize) -> Box<WebhookRefusal> {
-        let detail = format!("The limit is {} MiB (max_mib). Send less at once.", longest / 1024 / 1024);
+        let detail = format!("The limit is {} MiB (max_mib). Send smaller messages.", longest / 1024 / 1024);
         WebhookRefusal::new("size", StatusCode::PAYLOAD_TOO_LARGE, "Message too large", &detail)
     }
 }
@@ -77,7 +77,8 @@ pub(super) async fn accept(
         KnownSender::confirm(&parts.extensions, &format!("intake {}", intake.name));
     }
     let body = read(body, intake.max_bytes, &parts.extensions).await.map_err(|mut refusal| {
-        // The sender can be a stranger, who must not raise the alert `PetrelIntakeRefuses`.
+        // The sender may be a stranger, because the signature is not verified yet. Count the
+        // refusal as `unverified`, which does not trigger the alert `PetrelIntakeRefuses`.
         if matches!(intake.proof, Proof::Hmac(_)) {
             refusal.reason = "unverified";
         }
@@ -108,7 +109,7 @@ pub(super) fn unreadable(error: ReadError) -> Box<WebhookRefusal> {
 }
 
 /// Returns an error that makes the sender retry.
-pub(super) fn again(error: LedgerError) -> Box<WebhookRefusal> {
+pub(super) fn unavailable(error: LedgerError) -> Box<WebhookRefusal> {
     let problem = Problem { status: StatusCode::SERVICE_UNAVAILABLE.as_u16(), ..Problem::from(error) };
     Box::new(WebhookRefusal { reason: "database", problem })
 }
@@ -117,7 +118,7 @@ async fn read(body: Body, longest: usize, extensions: &Extensions) -> Result<Byt
     match tokio::time::timeout(BODY_WITHIN, to_bytes(body, longest)).await {
         Ok(Ok(bytes)) => Ok(bytes),
         Ok(Err(_)) => Err(WebhookRefusal::too_large(longest)),
-        // Alertmanager repeats a message after 503, but not after 408.
+        // Respond with 503, because Alertmanager retries after 503 but not after 408.
         Err(_) if KnownSender::has_waited(extensions) => {
             let detail = "Petrel is busy with other large messages. Send it again later.";
             Err(WebhookRefusal::new(

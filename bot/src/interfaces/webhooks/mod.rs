@@ -13,7 +13,7 @@ mod signature;
 use crate::app::App;
 use crate::config::{Intake, IntakeKind, Proof};
 use crate::interfaces::bearer;
-use accept::{WebhookRefusal, accept, again, refuse, unreadable};
+use accept::{WebhookRefusal, accept, refuse, unavailable, unreadable};
 use axum::extract::{Path, Query, Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -90,15 +90,15 @@ async fn store(app: &App, intake: &Intake, request: Request) -> Result<Value, Bo
     let batch = match intake.kind {
         IntakeKind::Patrol => {
             let report = heal::intake::patrol::read(&body).map_err(unreadable)?;
-            heal::intake::patrol::receive(&app.ledger, report, context).await.map_err(again)?
+            heal::intake::patrol::receive(&app.ledger, report, context).await.map_err(unavailable)?
         }
         IntakeKind::Otlp => {
             let detail =
                 format!("Set `endpoint` to /hook/otlp/{}; exporters add /v1/logs to it.", intake.name);
             return Err(WebhookRefusal::new("malformed", StatusCode::NOT_FOUND, "No such address", &detail));
         }
-        // In binary mode, the attributes are headers. Anybody who has seen one signed message could
-        // send its body again with other attributes.
+        // Refuse signed CloudEvents in binary mode. Their attributes are unsigned headers, so an
+        // attacker could replay a signed body with other attributes.
         IntakeKind::CloudEvents if matches!(intake.proof, Proof::Hmac(_)) && !is_structured(&headers) => {
             let detail = "The signature does not cover `ce-` headers. Send the whole event in the body, with \
                           `Content-Type: application/cloudevents+json`, or give the intake a token.";
@@ -109,12 +109,16 @@ async fn store(app: &App, intake: &Intake, request: Request) -> Result<Value, Bo
     };
     let left_out = batch.truncated;
     if left_out > 0 {
-        tracing::warn!(intake = intake.name, left_out, "the sender left out alerts; raise its `max_alerts`");
+        tracing::warn!(
+            intake = intake.name,
+            left_out,
+            "the sender omitted alerts from a webhook message; raise `max_alerts` in its configuration"
+        );
     }
     // CloudEvents and findings of log patrol have an id. Alerts have none.
     let has_ids = matches!(intake.kind, IntakeKind::CloudEvents | IntakeKind::Patrol);
     let StoredEvents { new, known, refused } =
-        store_events(&app.healer, &intake.name, has_ids, batch, now).await.map_err(again)?;
+        store_events(&app.healer, &intake.name, has_ids, batch, now).await.map_err(unavailable)?;
     if let (0, Some(first)) = (new + known, refused.first()) {
         let all = refused.len();
         return Err(match refused.iter().any(|one| one.reason == RefusalKind::Cluster) {

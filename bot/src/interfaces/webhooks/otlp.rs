@@ -1,7 +1,7 @@
 //! Receives OpenTelemetry data at `POST /hook/otlp/<name>/v1/logs`, `/metrics` and `/traces`.
 //! Implements <https://opentelemetry.io/docs/specs/otlp/#otlphttp>.
 
-use super::accept::{WebhookRefusal, accept, again, refuse, unreadable};
+use super::accept::{WebhookRefusal, accept, refuse, unavailable, unreadable};
 use crate::{
     app::App,
     config::{Intake, IntakeKind},
@@ -86,10 +86,10 @@ async fn store(
     let scope = AllowedClusters::Intake { name: &intake.name, clusters: &intake.clusters };
     let context = IntakeContext { scope, received: Timestamp::now() };
     let received = otlp::receive(&app.healer, &intake.name, &mut logs, message, id, context).await;
-    let rejected = received.map_err(again)?;
+    let rejected = received.map_err(unavailable)?;
     if rejected.count > 0 {
         let Rejected { count, why } = &rejected;
-        tracing::warn!(intake = intake.name, count, why, "rejected a part of a message");
+        tracing::warn!(intake = intake.name, count, why, "rejected some records of an OpenTelemetry message");
     }
     Ok(rejected)
 }

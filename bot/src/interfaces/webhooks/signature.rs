@@ -29,8 +29,8 @@ pub fn is_valid(headers: &HeaderMap, body: &[u8], key: &SecretString, now: Times
         mac.update(time.as_bytes());
         mac.update(b":");
     } else if body.iter().find(|byte| !byte.is_ascii_digit()) == Some(&b':') {
-        // The body begins with `<time>:`. An attacker could move the signed time from its header
-        // into the body, to keep the signature valid and avoid the age check.
+        // Refuse a body that begins with `<time>:`. An attacker could move the signed time from its
+        // header into the body, which keeps the signature valid and avoids the age check.
         return false;
     }
     mac.update(body);

@@ -39,8 +39,8 @@ fn asked_at(view: &RequestView) -> Timestamp {
     match view.run.as_ref().and_then(Run::asks) {
         Some(asked) => asked.asked_at,
         None if request.revision == 1 => request.created_at,
-        // `updated_at` is the time of the new plan only until somebody votes. After that, use the
-        // time of the first vote.
+        // Find the time of the new plan. A vote overwrites `updated_at`, so use the time of the
+        // first vote if there is one.
         None => view.votes.first().map_or(request.updated_at, |vote| vote.at),
     }
 }

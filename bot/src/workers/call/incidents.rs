@@ -10,8 +10,8 @@ use serde_json::json;
 
 /// Delay before retrying after an error, and before checking a silenced incident again.
 const RETRY: SignedDuration = SignedDuration::from_secs(30);
-/// Delay before checking an incident that needs no page in its current state. Every change of the
-/// incident triggers a check anyway.
+/// Delay before checking an incident again if nobody has to be paged about it. The delay can be
+/// long, because every change of the incident triggers a check.
 const IDLE: SignedDuration = SignedDuration::from_hours(24);
 /// How long Petrel tries to resolve a page that the paging service may never have accepted.
 const UNCERTAIN: SignedDuration = SignedDuration::from_hours(1);
@@ -67,13 +67,13 @@ async fn look(
     Ok(Some(if page(app, pager, due, &incident, &why, now).await? { IDLE } else { RETRY }))
 }
 
-/// Removes deduplication keys of pages that Petrel cannot have made. Stored keys are not signed, so
-/// with a forged key an attacker could make Petrel trigger or resolve any page (G10).
+/// Removes forged deduplication keys for the paging service. Stored keys are not signed, so an
+/// attacker could otherwise make Petrel trigger or resolve any page (G10).
 fn without_forged_keys(due: &DueCall, cluster: &str) -> DueCall {
     let mut due = due.clone();
     for key in [&mut due.page, &mut due.sent] {
         if key.take_if(|key| !is_own_key(key, due.incident, cluster)).is_some() {
-            tracing::warn!(incident.id = %due.incident, "ignored the forged key of a page");
+            tracing::warn!(incident.id = %due.incident, "ignored a paging key in the database that Petrel did not create");
         }
     }
     due
@@ -86,9 +86,8 @@ fn is_own_key(key: &str, incident: IncidentId, cluster: &str) -> bool {
         || key.strip_prefix(storm.as_str()).is_some_and(|since| since.parse::<u64>().is_ok())
 }
 
-/// Returns the reason for paging people about an open incident, and the delay before the page.
-/// Returns `None` if a person or a fix is handling the incident, or if it is neither escalated nor
-/// critical.
+/// Decides whether to page people about an open incident, and returns the reason and the delay.
+/// Only escalated or critical incidents need a page, and only if no person or fix handles them.
 async fn needs_page(
     app: &App,
     incident: &Incident,
@@ -104,7 +103,7 @@ async fn needs_page(
             why.map_or("a rule escalated the incident".into(), |why| format!("no automatic fix: {why}"));
         return Ok(Some((why, SignedDuration::ZERO)));
     }
-    let is_at_work = match handling.course.as_ref().map(|course| &course.task) {
+    let is_at_work = match handling.execution.as_ref().map(|execution| &execution.task) {
         Some(Task::Ask { request }) => app.ledger.view(*request).await?.is_none_or(|view| !is_stuck(&view)),
         Some(_) => true,
         None => false,
@@ -159,17 +158,17 @@ async fn page(
     Ok(true)
 }
 
-/// Logs and counts an error of the paging service. Returns whether there was none.
+/// Returns whether a call of the paging service succeeded. Logs and counts a failure.
 fn succeeded(app: &App, due: &DueCall, sent: Result<(), String>) -> bool {
     if let Err(why) = &sent {
         app.metrics.pager_failures.inc();
-        tracing::error!(incident.id = %due.incident, why, "the paging service does not accept an event; trying again");
+        tracing::error!(incident.id = %due.incident, why, "could not send an event to the paging service; trying again");
     }
     sent.is_ok()
 }
 
 async fn tell_result(app: &App, incident: &Incident) -> Result<(), LedgerError> {
-    // Do not report a recovery below the card of a new incident about the same problem.
+    // Do not report the recovery if a new incident about the same problem is already open.
     let group = Some(incident.group.clone());
     let filter = IncidentFilter { open: true, group, limit: 1, ..IncidentFilter::default() };
     if !app.ledger.find_incidents(&filter).await?.is_empty() {

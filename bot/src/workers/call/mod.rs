@@ -15,7 +15,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const APPROVERS_EVERY: Duration = Duration::from_secs(5);
 
 pub async fn work(app: App) {
-    // Both tasks run concurrently, so that a slow paging service does not delay direct messages.
+    // Send direct messages and pages concurrently, so that a slow paging service does not delay the
+    // messages.
     let call = |_| async {
         tokio::join!(call_approvers(&app), call_about_incidents(&app));
     };

@@ -83,7 +83,8 @@ fn may_read(app: &App, who: &Who, drill: &Request, now: Timestamp) -> bool {
 
 /// Reading a drill's report needs the query `events`, because it names alerts and incidents.
 fn access(drill: &Request) -> Access {
-    Access { query: "events".into(), ..Access::describe(&drill.plan.target) }
+    let target = &drill.plan.target;
+    Access::events(&target.cluster, Access::describe(target).scope)
 }
 
 /// The message about the end of a drill.
@@ -103,8 +104,8 @@ fn card(app: &App, drill: &Request, report: &DrillReport) -> Card {
     }
 }
 
-/// Returns the newest drills that this person may read. Each has its report, unless Petrel has not
-/// created its fault.
+/// Returns the newest drills that this person may read, with their reports. A drill has no report
+/// until Petrel has created its fault.
 pub async fn newest(
     app: &App,
     who: &Who,

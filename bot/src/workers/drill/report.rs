@@ -107,11 +107,10 @@ pub fn began(view: &RequestView) -> Option<Timestamp> {
     first.and_then(|step| step.ended_at)
 }
 
-/// Creates the report from the state at `now`. Returns `None` if Petrel has not created the fault
-/// yet.
+/// Creates the current report of a drill. Returns `None` if Petrel has not created the fault yet.
 ///
-/// `incidents` contains the cluster's incidents since the drill began, oldest first. The first one
-/// about the drill's target belongs to the drill.
+/// `incidents` are the cluster's incidents since the drill began, oldest first. The report uses the
+/// first incident about the drill's target.
 pub fn report(view: &RequestView, incidents: &[Incident], now: Timestamp) -> Option<DrillReport> {
     let began = began(view)?;
     let target = &view.request.plan.target;
@@ -183,7 +182,10 @@ impl DrillReport {
             ),
             DrillOutcome::Mended => {
                 let detected = if self.incident.is_some() { "detected" } else { "not detected" };
-                format!("{detected}; fixed after {} without a verified healing", seconds(self.seconds.healed))
+                format!(
+                    "{detected}; fixed after {}, but not by a rule's verified fix",
+                    seconds(self.seconds.healed)
+                )
             }
             DrillOutcome::GivenBack if self.incident.is_none() => {
                 "not detected; the drill removed the fault at its end".into()

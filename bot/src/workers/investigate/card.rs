@@ -30,7 +30,7 @@ pub fn card(app: &App, model: &LanguageModel, incident: IncidentId, found: &Inve
         text: Some(text),
         fields: proposal.into_iter().chain(cost).collect(),
         table: Table::new(&["Result", "What the model read"], rows, links),
-        footer: Some("Language models make mistakes. Check the results.".into()),
+        footer: Some("Language models make mistakes. Check the answer against what the model read.".into()),
         link: Some(format!("/incidents/{incident}")),
         guard: found.guard.clone(),
         ..Card::titled(Tone::Neutral, title)

@@ -21,9 +21,9 @@ pub struct ModelClient<'a> {
     model: &'a LanguageModel,
 }
 
-pub struct Said {
-    /// The unchanged message. Petrel sends it back to the model, and some models need their own
-    /// fields in it.
+pub struct ModelResponse {
+    /// The model's message, unchanged. Petrel sends it back with the next request, because some
+    /// models need their own fields in it.
     pub message: Value,
     pub used: ModelUsage,
 }
@@ -56,15 +56,15 @@ impl<'a> ModelClient<'a> {
         }
     }
 
-    /// Gets the model's next message. Until the time `until`, retries if the server is overloaded
-    /// or its response is invalid. The error is a text for people.
+    /// Asks the model for its next message. If the server is overloaded or its response is invalid,
+    /// retries until the deadline. Errors are messages for users.
     pub async fn ask(
         &self,
         messages: &[Value],
         tools: &[Value],
         may_call: bool,
         until: Instant,
-    ) -> Result<Said, String> {
+    ) -> Result<ModelResponse, String> {
         let choice = if may_call { "auto" } else { "none" };
         let model = &self.model.model;
         let body = json!({ "model": model, "messages": messages, "tools": tools, "tool_choice": choice });
@@ -84,12 +84,12 @@ impl<'a> ModelClient<'a> {
         self.attempt(&body, until).await.map_err(|failed| failed.why)
     }
 
-    async fn attempt(&self, body: &str, until: Instant) -> Result<Said, ModelFailure> {
+    async fn attempt(&self, body: &str, until: Instant) -> Result<ModelResponse, ModelFailure> {
         let late = |_| Err(ModelFailure { why: "The model did not answer in time.".into(), again: None });
         timeout_at(until, self.post(body)).await.unwrap_or_else(late)
     }
 
-    async fn post(&self, body: &str) -> Result<Said, ModelFailure> {
+    async fn post(&self, body: &str) -> Result<ModelResponse, ModelFailure> {
         let call = self.http.post(self.address("chat/completions"));
         let mut answer =
             self.send(call.header("Content-Type", "application/json").body(body.to_string())).await?;
@@ -99,7 +99,7 @@ impl<'a> ModelClient<'a> {
         };
         if !status.is_success() {
             let said: String = hide(&String::from_utf8_lossy(&text)).chars().take(500).collect();
-            tracing::warn!(status = status.as_u16(), said, "a language model refuses a question");
+            tracing::warn!(status = status.as_u16(), said, "the language model's server returned an error");
             let is_passing = status.is_server_error()
                 || matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT);
             let again = is_passing.then_some(pause.unwrap_or_default());
@@ -115,7 +115,7 @@ impl<'a> ModelClient<'a> {
         let (read, written) =
             (count("prompt_tokens", body), count("completion_tokens", &message.to_string()));
         let cost = read as f64 * self.model.input_price + written as f64 * self.model.output_price;
-        Ok(Said { message, used: ModelUsage { tokens: read + written, cost: cost / 1e6 } })
+        Ok(ModelResponse { message, used: ModelUsage { tokens: read + written, cost: cost / 1e6 } })
     }
 
     async fn send(&self, mut call: RequestBuilder) -> Result<Response, ModelFailure> {
@@ -142,7 +142,7 @@ fn refusal(status: StatusCode) -> &'static str {
         401 | 403 => "The model's server refuses the token of [investigate].",
         404 => "The model's server answered 404. Check url and model in [investigate].",
         429 => "The model's server gets too many requests, or its quota is used up.",
-        500.. => "The model's server has an error.",
+        500.. => "The model's server has an internal error. Try again later.",
         _ => "The model's server refuses the question. Petrel's log says more.",
     }
 }

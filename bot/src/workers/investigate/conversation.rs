@@ -72,8 +72,8 @@ struct Conversation<'a> {
     guard: Guard,
 }
 
-/// Lets the model work until it answers or reaches a limit. `used` contains its usage before a
-/// crash. Each message renews the claim on the investigation for the time `lease`.
+/// Lets the model investigate until it answers or reaches a limit. Usage from earlier, crashed
+/// attempts (`used`) counts too. Each message renews the worker's lease.
 pub async fn investigate(
     app: &App,
     model: &LanguageModel,
@@ -156,7 +156,8 @@ impl Conversation<'_> {
             if let Some(why) = self.exhausted(size).await? {
                 return Ok(Conclusion::Unknown(why));
             }
-            // Reserve a part of each limit for the answer.
+            // Stop tool calls before a limit is reached, so that the model can still write its
+            // answer.
             let may_call = round < ROUNDS
                 && useless < USELESS
                 && self.used.tokens + 2 * size <= self.model.tokens
@@ -183,7 +184,7 @@ impl Conversation<'_> {
                 let content = if at < CALLS {
                     self.function(call).await?
                 } else {
-                    "These are too many calls at once. Call again if you still need this.".into()
+                    "You made too many calls at once. Repeat this call if you still need its result.".into()
                 };
                 self.messages.push(json!({"role": "tool", "tool_call_id": call["id"], "content": content}));
             }
@@ -204,8 +205,8 @@ impl Conversation<'_> {
         }))
     }
 
-    /// Tells the model to answer. Appends this to the last message, because some servers refuse a
-    /// user's message after a tool's result.
+    /// Tells the model to answer. Appends the instruction to the last message, because some servers
+    /// refuse a user's message after a tool's result.
     fn end_calls(&mut self) {
         if let Some(last) = self.messages.last_mut() {
             let text = last["content"].as_str().unwrap_or_default();
@@ -213,8 +214,8 @@ impl Conversation<'_> {
         }
     }
 
-    /// Executes a tool call of the model. Returns an error in the call as its result, so that the
-    /// model can correct it.
+    /// Executes a tool call of the model. If the call is invalid, the result is the error text, so
+    /// that the model can correct its call.
     async fn function(&mut self, call: &Value) -> Result<String, LedgerError> {
         let (name, arguments) = (&call["function"]["name"], &call["function"]["arguments"]);
         let arguments = match arguments {
@@ -249,8 +250,8 @@ impl Conversation<'_> {
         Ok(format!("Result [{}]\n{text}", self.results.len()))
     }
 
-    /// Adds the permissions that people need to read a tool's result. Ignores the parts of the
-    /// result's card that the model did not get.
+    /// Requires readers of the model's answer to have the permissions for a tool's result. Parts of
+    /// the result that were hidden from the model require no permission.
     fn needs(&mut self, guard: Guard) {
         let parts = guard.log.into_iter().chain(guard.fix).chain(guard.past);
         let now = Timestamp::now();

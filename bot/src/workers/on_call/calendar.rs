@@ -6,8 +6,8 @@ use chrono::{DateTime, Datelike, Days, NaiveDate, NaiveDateTime, TimeDelta, Time
 use chrono_tz::Tz;
 use jiff::Timestamp;
 
-/// Maximum number of days after the first occurrence of an event in which Petrel searches for
-/// repetitions.
+/// Petrel searches for repetitions of an event for at most this many days after its first
+/// occurrence.
 const MAX_DAYS: usize = 20_000;
 
 /// A line of the file: its name, its parameters and its value.
@@ -16,9 +16,9 @@ type Property<'a> = (&'a str, &'a str, &'a str);
 /// The start of a shift, and texts that contain the names of the people on call.
 pub type Shift = (Timestamp, Vec<String>);
 
-/// Returns the events that take place between `from` and `until`, with their titles and the mail
-/// addresses of their attendees. `local` is the time zone for events without one, such as whole
-/// days, if the calendar does not define one.
+/// Returns the calendar's events between `from` and `until`, with their titles and the mail
+/// addresses of their attendees. If neither an event nor the calendar has a time zone, `local`
+/// applies.
 pub fn shifts(text: &str, [from, until]: [DateTime<Utc>; 2], local: Tz) -> Result<Vec<Shift>, String> {
     if !text.contains("BEGIN:VCALENDAR") {
         return Err("it is not an iCalendar file".into());
@@ -95,8 +95,8 @@ struct Repeats {
 }
 
 impl<'a> CalendarEvent<'a> {
-    /// Parses an event. Returns `None` if Petrel does not support it. A cancelled event has no
-    /// texts, but can replace an occurrence of another one.
+    /// Parses a calendar event. Returns `None` if Petrel does not support it. A cancelled event
+    /// names nobody, but is kept because it can remove one occurrence of a repeating event.
     fn read(properties: &[Property<'a>], usual: Tz) -> Option<CalendarEvent<'a>> {
         let all = |wanted: &'static str| properties.iter().filter(move |(name, ..)| *name == wanted);
         let one = |wanted| all(wanted).next();
@@ -135,8 +135,8 @@ impl<'a> CalendarEvent<'a> {
         })
     }
 
-    /// Returns the starts of the occurrences between `from` and `until`. Skips those in `moved`,
-    /// which other events replace.
+    /// Returns the start times of this event's occurrences between `from` and `until`. Skips the
+    /// occurrences in `moved`, which other events replace.
     fn starts(&self, [from, until]: [DateTime<Utc>; 2], moved: &[DateTime<Utc>]) -> Vec<DateTime<Utc>> {
         let is_between = |start: &DateTime<Utc>| *start <= until && from < *start + self.lasts;
         let instant = |start: NaiveDateTime| {
@@ -169,8 +169,8 @@ impl Repeats {
                 }
                 ("COUNT", count) => repeats.count = Some(count.parse().ok()?),
                 ("UNTIL", until) => repeats.until = Some(moment("", until, usual)?),
-                // Ignore the first day of the week and use Monday. The difference matters only for
-                // shifts that begin on several days of every second week.
+                // Ignore `WKST` (the first day of the week) and assume Monday. The difference
+                // matters only for shifts that begin on several days of every second week.
                 ("WKST", _) => {}
                 _ => return None,
             }

@@ -51,8 +51,8 @@ pub async fn work(app: App) {
     }
 }
 
-/// Reads the current shifts of an `[[on_call]]`, and those that begin within the time `ahead`.
-/// Returns the people by the start of their shift.
+/// Reads who is on call for an `[[on_call]]`, now and within the time `ahead`. Groups the people by
+/// the start of their shift.
 pub async fn shifts(
     app: &App,
     name: &str,
@@ -93,7 +93,7 @@ async fn store(app: &App, name: &str, on_call: Option<BTreeSet<Person>>) -> Resu
         }
         _ => tracing::warn!(
             on_call = name,
-            "Petrel knows nobody who is on call now, so all people of the policy's [[on_call]] may approve"
+            "no known person is on call now, so everybody listed in the policy's [[on_call]] may approve"
         ),
     }
     let waiting: Vec<_> = app.ledger.undecided().await?.iter().map(|view| view.request.id).collect();

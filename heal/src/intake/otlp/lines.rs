@@ -84,8 +84,8 @@ fn log_line(record: LogRecord, now: Timestamp) -> String {
     // Remove the attributes that collectors add when they read a log file.
     fields.retain(|name, _| !name.starts_with("log.") && name != "logtag" && name != "time");
     let body = record.body.map_or_else(|| record.event_name.into(), value);
-    // The record is probably a line from a log file.
-    // Keep it unchanged, because log rules know common formats.
+    // A plain text without fields or severity is probably a line from a log file. Keep it
+    // unchanged, because log rules know common formats.
     if let Value::String(body) = &body
         && fields.is_empty()
         && record.severity_number == 0

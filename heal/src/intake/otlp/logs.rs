@@ -21,8 +21,8 @@ pub(super) const RESTS: SignedDuration = SignedDuration::from_secs(30);
 const TOO_MANY: &str =
     "log rules have findings in too many workloads; check whether `service.name` changes all the time";
 
-/// Applies the log rules to the lines of a message, and ends old findings in the same logs. `id`
-/// identifies the message, and is the same if the sender repeats it. Returns the rejected records.
+/// Applies the log rules to the lines of an OTLP message, and ends old findings in the same logs.
+/// Returns the rejected records. A repeated message must have the same `id`.
 pub(super) async fn read(
     healer: &Healer,
     intake: &str,
@@ -45,8 +45,8 @@ pub(super) async fn read(
         let doc = memory.docs.get(&name);
         let RuleResults { cluster, report, changed, known } = own.read(&name, doc, &lines, id, now);
         if doc.is_none() && matches!(changed, Some(Some(_))) {
-            // Reject these lines.
-            // If the state of the log is not stored, its findings would never end.
+            // Reject the lines if there is no room to store the state of another log. Without a
+            // stored state, the log's findings would never end.
             if room == 0 {
                 let count = lines.iter().map(|lines| lines.text.lines().count()).sum();
                 rejected.add(count, TOO_MANY.into());

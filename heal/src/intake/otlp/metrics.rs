@@ -186,8 +186,8 @@ impl Point {
     }
 }
 
-/// Converts a data point to an event, and returns it with its cluster.
-/// `own` contains the labels of the resource, and `about` the object that they name.
+/// Converts a data point to an event, and returns it with its cluster. `own` are the labels of the
+/// OpenTelemetry resource, and `about` is the Kubernetes object that they name.
 fn event(
     name: &str,
     kind: usize,
@@ -207,8 +207,8 @@ fn event(
     let fingerprint = Fingerprint::new(Origin::Event, name, &cluster, series);
     let text: Vec<String> = point.values.iter().map(|(name, value)| format!("{name} {value}")).collect();
     all.extend(point.values.into_iter().map(|(name, value)| (name.to_string(), value.to_string())));
-    // Limit the time to the time of arrival. After a value with a time in the future, all later
-    // values would look outdated.
+    // Replace a timestamp in the future by the time of arrival. Otherwise all later values would
+    // look outdated.
     let at = time(point.at).map_or(context.received, |at| at.min(context.received));
     let event = Event {
         id: format!("{fingerprint}/{at}"),
@@ -233,8 +233,8 @@ fn event(
     Ok(Some((cluster, event)))
 }
 
-/// Returns the event to store for a new value, or `None` if nothing has changed.
-/// `known` is the last event of the problem if it is active.
+/// Returns the event to store for a new value of a metric, or `None` if nothing has changed.
+/// `known` is the last event of the active alert, if there is one.
 fn next(known: Option<&Event>, new: Event, is_problem: bool) -> Option<Event> {
     let Some(known) = known else { return is_problem.then_some(new) };
     let (at, before) = (new.started, measured(known));

@@ -46,14 +46,14 @@ pub async fn work(healer: Healer) {
     let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop);
     while ticker.next().await {
         if let Err(error) = settle(&healer, Timestamp::now()).await {
-            tracing::warn!(%error, "could not end findings in OpenTelemetry data; trying again");
+            tracing::warn!(%error, "could not close expired findings from OpenTelemetry data; trying again");
         }
     }
 }
 
 /// Ends findings whose problem has not occurred again.
 pub async fn settle(healer: &Healer, now: Timestamp) -> Result<(), LedgerError> {
-    for (intake, logs) in healer.ledger.resting_logs(now - logs::RESTS).await? {
+    for (intake, logs) in healer.ledger.idle_logs(now - logs::RESTS).await? {
         let logs = logs.into_iter().map(|log| (log, Vec::new())).collect();
         let records = Records { logs, ..Records::default() };
         logs::read(healer, &intake, &mut *healer.otlp.turn(&intake).await, records, 0, now).await?;

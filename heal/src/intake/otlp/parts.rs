@@ -27,8 +27,8 @@ pub fn parts(mut rest: Bytes, field: usize) -> impl Iterator<Item = Result<Bytes
     })
 }
 
-/// Removes the next field from the start of a message. Returns its number and content.
-/// Numeric fields are skipped: they are returned as field 0, which does not exist.
+/// Removes the first field from a Protobuf message, and returns its number and content. Numeric
+/// fields get the invalid number 0, so that callers skip them.
 fn next(rest: &mut Bytes) -> Result<(usize, Bytes), String> {
     let number = |rest: &mut Bytes| decode_length_delimiter(rest).map_err(|error| error.to_string());
     let key = number(rest)?;

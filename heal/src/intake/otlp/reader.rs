@@ -39,8 +39,8 @@ pub struct NewLines {
 pub struct Intakes(Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<LogReader>>>>>);
 
 impl Intakes {
-    /// Waits until no other message of this intake is being read, and locks its logs.
-    /// One message at a time needs little memory, and a slow message delays only its own intake.
+    /// Waits until no other message of this intake is being read, and locks the intake's logs.
+    /// Reading one message at a time saves memory, and a slow message delays only its own intake.
     pub async fn turn(&self, intake: &str) -> OwnedMutexGuard<LogReader> {
         let all = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let logs = all().entry(intake.into()).or_default().clone();
@@ -115,9 +115,9 @@ impl LogReader {
         }
     }
 
-    /// Applies the log rules to new lines of a log, and ends old findings. `id` identifies the
-    /// message, and `doc` is the stored state of the log. If the caller does not store the result,
-    /// the next call returns the same findings.
+    /// Applies the log rules to new lines of a log, and ends old findings. Continues from the log's
+    /// stored state `doc`. Until the caller stores the new state, a repeated call returns the same
+    /// findings.
     pub(super) fn read(
         &mut self,
         name: &str,
@@ -174,7 +174,7 @@ impl LogReader {
         log.memory = std::mem::take(&mut stored.memory);
         let mut offset = 0;
         for NewLines { source, text, .. } in lines {
-            // The workload has a new release or new labels.
+            // Select the log rules again if the workload has a new release or new labels.
             if log.source != *source {
                 log.source = source.clone();
                 log.load(&self.rules);

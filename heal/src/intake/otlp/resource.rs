@@ -75,13 +75,12 @@ pub(super) fn subject(
 
 /// A service: its cluster, namespace and name.
 type Service = (String, Option<String>, String);
-/// The workloads of the services in a message, with their namespaces.
-/// `None` if no workload was found.
+/// Caches the namespace and the workload of each service in an OTLP message. `None` means that no
+/// workload was found.
 pub(super) type Services = HashMap<Service, Option<(Option<String>, Workload)>>;
 
-/// Sets the workload of `subject`, if it is unknown: searches the inventory for a workload with the
-/// name of the service. Does nothing if there are several.
-/// Returns `false` if the message has too many different services.
+/// Fills in the workload of `subject` if the inventory has exactly one workload with the service's
+/// name. Returns `false` if the OTLP message names too many different services.
 pub(super) async fn find_workload(
     ledger: &Ledger,
     services: &mut Services,

@@ -20,8 +20,8 @@ pub struct Objective {
     /// A PromQL query for good requests per second, such as `good "sum(rate(…[$window]))"`.
     /// If `None`, requests without a server error are good.
     pub good: Option<Commented<Text>>,
-    /// A PromQL query for all requests per second, such as `total "…"`.
-    /// It exists only together with `good`.
+    /// A PromQL query for all requests per second, such as `total "…"`. An objective has either
+    /// both `good` and `total`, or neither.
     pub total: Option<Commented<Text>>,
     pub end: Vec<Trivia>,
     pub span: Span,

@@ -124,8 +124,8 @@ pub enum Condition {
     /// Compares a value in the output
     /// of a command: `exec "df -h /data" -> parse("Use%: ([0-9]+)%") > 95`.
     Exec {
-        /// The pod in which the command runs.
-        /// If `None`, it runs on the node that the event names, or else in Petrel's sandbox.
+        /// The pod in which the command runs. If `None`, the command runs on the event's node, or
+        /// in Petrel's sandbox if the event names no node.
         pod: Option<Pod>,
         command: Text,
         /// A regular expression that finds the value.

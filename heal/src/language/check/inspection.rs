@@ -43,7 +43,7 @@ pub(super) fn check(problems: &mut Problems, inspection: &Inspection) {
                     problems.push(Problem::error(name.span, message));
                 }
                 if let Some(nodes) = nodes.as_ref().filter(|_| !is_command) {
-                    problems.push(Problem::error(nodes.span, "only commands run on nodes"));
+                    problems.push(Problem::error(nodes.span, "only an `exec` check can run on nodes"));
                 }
             }
         }

@@ -22,7 +22,8 @@ pub(super) fn check(problems: &mut Problems, log: &Log) {
         problems.push(Problem::error(log.name.span, "a rule needs a name"));
     }
     if [NEW_ERROR, NEW_WARNING].contains(&log.name.value.as_str()) {
-        let message = format!("`{}` is the name of findings about new messages", log.name.value);
+        let message =
+            format!("the name `{}` is reserved for findings about new log messages", log.name.value);
         problems.push(Problem::error(log.name.span, message).help("choose another name"));
     }
     if let Some(logs) = &log.logs {

@@ -190,7 +190,8 @@ fn unreachable(problems: &mut Problems, file: &File) {
                     .help("rules are tried in order: put the narrower one first"),
             );
         } else if rule.when.is_empty() && rule.unless.is_none() && rule.limits.is_empty() {
-            // Limit the number of comparisons.
+            // Compare each rule with at most 100 earlier rules, so that large files are checked
+            // quickly.
             if earlier.len() < 100 {
                 earlier.push(rule);
             }

@@ -123,8 +123,8 @@ fn is_target(text: &str) -> bool {
     is_name(kind, "") && is_name(name, "-.") && !name.contains(|c: char| c.is_ascii_uppercase())
 }
 
-/// Checks the limits `min` and `max`.
-/// Without them, every healing would add or remove more replicas.
+/// Checks the limits `min` and `max` of a step that scales. Without them, repeated healings could
+/// add or remove replicas without end.
 fn bounds(problems: &mut Problems, given: &[(&Parameter, &At<Given>)]) {
     let find =
         |name: &str| given.iter().find(|(parameter, _)| parameter.name == name).map(|(_, given)| *given);
@@ -154,7 +154,7 @@ fn bounds(problems: &mut Problems, given: &[(&Parameter, &At<Given>)]) {
             {
                 problems.push(Problem::error(
                     change.span,
-                    format!("`{}` is outside its own limits", parameter.name),
+                    format!("`{}` must be between `min` and `max`", parameter.name),
                 ));
             }
             _ => {}

@@ -65,8 +65,7 @@ fn steps(out: &mut String, keyword: &str, steps: &Commented<List<Step>>, broken:
     list(out, steps, &format!("{keyword} "), ("[", "]"), &steps.value, &step, broken);
 }
 
-/// Prints a list.
-/// It fits on one line if it is short, its items have no comments, and `broken` is false.
+/// Prints a list. A short list without comments stays on one line, unless `broken` is set.
 fn list<C, T>(
     out: &mut String,
     commented: &Commented<C>,
@@ -104,8 +103,8 @@ fn list<C, T>(
     end(out, &commented.after);
 }
 
-/// Prints a filter. `around` is the surrounding operator: 0 for none, 1 for `or`, 2 for `and`,
-/// 3 for `not`. A filter with a lower precedence gets parentheses.
+/// Prints a filter, in parentheses if it binds less tightly than the surrounding operator. `around`
+/// is that operator: 0 for none, 1 for `or`, 2 for `and`, 3 for `not`.
 fn expression(out: &mut String, expression: &Expression, around: u8) {
     let (joint, operands, strength) = match expression {
         Expression::Or(operands) => (" or ", operands, 1),

@@ -120,13 +120,17 @@ fn clause(input: &mut Input<'_>, parts: &mut RuleClauses, short: bool) -> Parsed
                     "and" => "write another `when` line: all of them must hold",
                     _ => "write another rule: each acts on its own",
                 };
-                return wrong(peek(input).span, format!("conditions are not joined by `{joint}`"), help);
+                return syntax_error(
+                    peek(input).span,
+                    format!("conditions are not joined by `{joint}`"),
+                    help,
+                );
             }
         }
         _ if condition::begins(input) => {
             if !short {
                 let problem = format!("`{keyword}` needs `when` before it");
-                return wrong(token.span, problem, format!("write `when {keyword} …`"));
+                return syntax_error(token.span, problem, format!("write `when {keyword} …`"));
             }
             let value = condition::condition(input)?;
             parts.when.push(commented(input, start, value));

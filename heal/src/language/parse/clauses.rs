@@ -5,9 +5,8 @@ use crate::language::ast::{Commented, Trivia};
 use crate::language::lex::TokenKind;
 use crate::language::span::Span;
 
-/// Parses the clauses after an opening brace, and the closing brace.
-/// `opened` is the position of the opening brace. Returns the comments before the closing brace.
-/// After an error, it continues with the next clause that begins with one of these `words`.
+/// Parses the clauses of a block, up to its closing brace. Returns the comments before that brace.
+/// After an error, continues at the next clause that begins with one of `words`.
 pub(super) fn clauses<'t>(
     input: &mut Input<'t>,
     opened: Span,
@@ -39,7 +38,7 @@ pub(super) fn once<T>(
     span: Span,
 ) -> Parsed<()> {
     if place.is_some() {
-        return wrong(span, format!("`{keyword}` is written twice"), "write it only once");
+        return syntax_error(span, format!("`{keyword}` is written twice"), "write it only once");
     }
     *place = Some(value);
     Ok(())

@@ -90,7 +90,7 @@ pub(super) fn attribute(input: &mut Input<'_>) -> Parsed<Attribute> {
     };
     if at_sign(input, ".") || at_sign(input, "-") {
         let problem = "use brackets if a name has characters other than letters, digits and `_`";
-        return wrong(peek(input).span, problem, format!("write {}[\"…\"]", name.value));
+        return syntax_error(peek(input).span, problem, format!("write {}[\"…\"]", name.value));
     }
     Ok(Attribute { name, key })
 }

@@ -49,8 +49,8 @@ impl<'t> ParserError<Input<'t>> for SyntaxError {
 
 pub(super) type Parsed<T> = Result<T, SyntaxError>;
 
-/// A top-level item, such as a rule, with the number of tokens up to its opening brace.
-/// `None` if the item has errors that were already reported.
+/// A parsed top-level item, such as a rule, and the number of tokens before its opening brace.
+/// `None` if the item has errors, which were already reported.
 pub(super) type Block<T> = Option<(T, usize)>;
 
 /// Returns the next token without consuming it.
@@ -109,7 +109,7 @@ pub(super) fn expected_word(input: &Input<'_>, what: &str, words: &[&str]) -> Sy
     helped(expected(input, what), suggest::one_of(words.iter().copied()))
 }
 
-pub(super) fn wrong<T>(span: Span, problem: impl Into<String>, help: impl Into<String>) -> Parsed<T> {
+pub(super) fn syntax_error<T>(span: Span, problem: impl Into<String>, help: impl Into<String>) -> Parsed<T> {
     Err(Problem::error(span, problem).help(help).into())
 }
 
@@ -264,9 +264,9 @@ pub(super) fn deeper<'t, T>(
     inner: impl FnOnce(&mut Input<'t>) -> Parsed<T>,
 ) -> Parsed<T> {
     if input.state.depth >= MAX_DEPTH {
-        return wrong(
+        return syntax_error(
             peek(input).span,
-            format!("this nests deeper than {MAX_DEPTH}"),
+            format!("this is nested more than {MAX_DEPTH} levels deep"),
             "split the rule in two",
         );
     }
@@ -285,7 +285,8 @@ pub(super) fn begins_rule(input: &Input<'_>) -> bool {
             token.indent.is_some() && !is_named(input)
         }
         TokenKind::Word("on") => token.indent == Some(0) && !is_on_stop(input) && !is_named(input),
-        // Without a name in quotes, this is the condition `log("…", within: 5m)`.
+        // `log` begins a log rule only if a name in quotes follows. Otherwise it begins the
+        // condition `log("…", within: 5m)`.
         TokenKind::Word("log") => {
             let behind = input.state.tokens.get(index(input) + 1).map(|token| &token.kind);
             token.indent.is_some() && matches!(behind, Some(TokenKind::Text(_)))
@@ -326,9 +327,8 @@ pub(super) fn report(input: &mut Input<'_>, SyntaxError(problem): SyntaxError) {
     }
 }
 
-/// After an error, skips to the next clause, or to the closing brace of the rule or runbook.
-/// `first` is the index of the first token of the invalid clause.
-/// `begins` says whether a clause begins here, and receives the number of open braces.
+/// Recovers from an error in the clause that starts at token `first`. Skips to the end of the block
+/// or to the next clause, which `begins` recognises. `begins` gets the number of open braces.
 pub(super) fn skip_clause(input: &mut Input<'_>, first: usize, begins: impl Fn(&Input<'_>, usize) -> bool) {
     let tokens = input.state.tokens;
     let mut depth = 0_usize;

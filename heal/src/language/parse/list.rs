@@ -17,8 +17,8 @@ pub(super) fn list<'t, T>(
     nested_list(input, open, close, what, item, |_| None)
 }
 
-/// Like [`list`], but items may contain lists. `inner` returns the position of the list inside an
-/// item. The comments in that list already belong to its items.
+/// Parses a list like [`list`], but its items may contain lists. `inner` locates such a nested
+/// list, so that its comments are not attached a second time.
 pub(super) fn nested_list<'t, T>(
     input: &mut Input<'t>,
     open: &'static str,

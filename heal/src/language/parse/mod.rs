@@ -21,7 +21,7 @@ mod step;
 
 use super::LONGEST_FILE;
 use super::ast::File;
-use super::lex::{lex, turns_direction};
+use super::lex::{is_bidi_control, lex};
 use super::problem::{Problem, Problems};
 use super::span::Span;
 use input::ParserState;
@@ -52,7 +52,7 @@ pub fn parse(source: &str) -> (File, Vec<Problem>) {
 /// Reports invisible characters that change the text direction. They could make a rule look
 /// different from what it does.
 fn hidden(source: &str, problems: &mut Problems) {
-    for (start, letter) in source.char_indices().filter(|(_, letter)| turns_direction(*letter)) {
+    for (start, letter) in source.char_indices().filter(|(_, letter)| is_bidi_control(*letter)) {
         let span = Span { start, end: start + letter.len_utf8() };
         let code = u32::from(letter);
         problems.push(

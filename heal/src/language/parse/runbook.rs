@@ -60,7 +60,7 @@ fn steps(input: &mut Input<'_>, then: &mut Option<Commented<List<Statement>>>) -
     let start = index(input);
     let keyword = next(input).span;
     if then.is_some() {
-        return wrong(keyword, "`then` is written twice", "put all steps into one `then`");
+        return syntax_error(keyword, "`then` is written twice", "put all steps into one `then`");
     }
     *then = Some(block(input, start, "[", |input| statements(input, "[", "]"))?);
     Ok(())

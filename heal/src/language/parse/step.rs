@@ -10,7 +10,7 @@ use winnow::Parser;
 pub(super) fn step(input: &mut Input<'_>) -> Parsed<Step> {
     if take_word(input, "wait") {
         if at_sign(input, "(") {
-            return wrong(peek(input).span, "`wait` has no parentheses", "write `wait 2m`");
+            return syntax_error(peek(input).span, "`wait` has no parentheses", "write `wait 2m`");
         }
         return Ok(Step::Wait(duration(input)?));
     }

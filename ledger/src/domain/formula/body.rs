@@ -2,7 +2,7 @@
 //! computes. The planner refuses values from a cluster that contain a key `$`, so that objects
 //! cannot inject formulas.
 
-use super::{Formula, LiveValues, Read};
+use super::{Formula, LiveValues, Read, no_value};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -33,16 +33,16 @@ pub fn placeholders(body: &Value, reads: &mut BTreeSet<Read>) {
 /// would delete the field.
 pub fn filled(body: &Value, live: &LiveValues) -> Result<Value, String> {
     replaced(body, &mut |formula| match formula.value(live)? {
-        Value::Null => Err(format!("{formula} is missing")),
+        Value::Null => Err(no_value(formula)),
         value => Ok(value),
     })
 }
 
-/// Fills in the external values ("reads") that are already known. Refuses a value that looks like a
-/// placeholder, because `filled` would evaluate it later.
+/// Fills in the values that were already read from clusters and services. Refuses a value that
+/// looks like a placeholder, because `filled` would later evaluate it as a formula.
 pub fn with_known(body: &Value, known: &LiveValues) -> Result<Value, String> {
     replaced(body, &mut |formula| match formula.with_known(known)? {
-        Formula::Value(Value::Null) => Err(format!("{formula} is missing")),
+        Formula::Value(Value::Null) => Err(no_value(formula)),
         Formula::Value(value) if has_placeholder(&value) => {
             Err(format!("{formula} contains the key '{MARK}'"))
         }

@@ -27,12 +27,12 @@ impl Formula {
         self.reduce(Bindings { names: &|_| None, live, is_complete: false })
     }
 
-    /// Computes the value of a folded formula. Fails if a read has no value or types do not match,
-    /// so that neither can count as true.
+    /// Computes the value of a formula whose names are already replaced. Missing data and
+    /// mismatched types are errors, so that they never make a condition true.
     pub fn value(&self, live: &LiveValues) -> Result<Value, String> {
         match self.reduce(Bindings { names: &|_| None, live, is_complete: true })? {
             Formula::Value(value) => Ok(value),
-            other => Err(format!("{other} has no value")),
+            other => Err(format!("Petrel cannot compute the value of {other}")),
         }
     }
 
@@ -99,7 +99,7 @@ impl Formula {
             },
             Formula::Operation(left, operation, right) => {
                 let first = left.reduce(known)?;
-                // The left side already decides the result of `and` or `or`.
+                // Skip the right side of `and` or `or` if the left side already decides the result.
                 match (&first, operation) {
                     (Formula::Value(Value::Bool(false)), FormulaOperation::And)
                     | (Formula::Value(Value::Bool(true)), FormulaOperation::Or) => return Ok(first),

@@ -25,9 +25,11 @@ pub enum Formula {
     Secret(Value),
     /// A parameter, a `let`, the target, or the item of a `for each`.
     Name(String),
-    /// A field, written as `a.b`, `a["b"]` or `a[0]`. A missing field is null. Null supports `==`
-    /// and `!=`. Other comparisons with null are false, and arithmetic fails. In a list, a text
-    /// index selects the item with this `name` or `type`.
+    /// Access to a field: `a.b`, `a["b"]` or `a[0]`. In a list, a text index selects the item with
+    /// this `name` or `type`.
+    ///
+    /// A missing field is null. Null works with `==` and `!=`. Other comparisons with null are
+    /// false, and arithmetic with null fails.
     Field(Box<Formula>, Box<Formula>),
     List(Vec<Formula>),
     Object(Vec<(String, Formula)>),
@@ -85,7 +87,13 @@ pub type LiveValues = BTreeMap<Read, Value>;
 /// What a name means during planning.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Meaning {
-    /// For an object that the run will create, this contains only its name.
+    /// The value that the name stands for. An object that the run has yet to create contains only
+    /// its own name.
     pub value: Value,
     pub object: Option<ObjectRef>,
+}
+
+/// Returns the error text for a formula or variable that is null where a value is required.
+pub fn no_value(what: impl std::fmt::Display) -> String {
+    format!("{what} has no value; check that it exists and is spelled correctly")
 }

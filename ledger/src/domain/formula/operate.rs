@@ -1,6 +1,6 @@
 //! Computes operations and functions.
 
-use super::{Formula, FormulaOperation};
+use super::{Formula, FormulaOperation, no_value};
 use crate::Quantity;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Number, Value, json};
@@ -39,7 +39,8 @@ pub(super) fn operate(
         },
     };
     Ok(match operation {
-        // `reduce` has already returned if the left side decides the result.
+        // Only the right side of `and` or `or` matters here. `reduce` has already handled the cases
+        // in which the left side decides the result.
         FormulaOperation::Or | FormulaOperation::And => {
             truth(left, a)?;
             truth(right, b)?.into()
@@ -84,7 +85,7 @@ pub(super) fn operate(
 /// Calls a function. `arguments` are only needed for error messages.
 pub(super) fn call(name: &str, arguments: &[Formula], values: &[Value]) -> Result<Value, String> {
     if let Some(missing) = values.iter().position(Value::is_null) {
-        return Err(format!("{} is missing", arguments[missing]));
+        return Err(no_value(&arguments[missing]));
     }
     Ok(match (name, values) {
         ("count", [Value::Array(items)]) => items.len().into(),
@@ -111,7 +112,7 @@ pub(super) fn call(name: &str, arguments: &[Formula], values: &[Value]) -> Resul
             let amount = quantity.to_string().parse().ok().and_then(number);
             Value::Number(amount.ok_or_else(|| format!("{} is too large", arguments[0]))?)
         }
-        // Petrel uses this function to build URLs. Runbooks cannot call it.
+        // Petrel uses the function `encoded` to build URLs. Runbooks cannot call it.
         ("encoded", [value]) => {
             let text = match value {
                 Value::Array(items) => {
@@ -146,7 +147,9 @@ fn plain(value: &Value) -> Option<String> {
 pub(super) fn truth(formula: &Formula, value: &Value) -> Result<bool, String> {
     match value {
         Value::Bool(value) => Ok(*value),
-        Value::Null => Err(format!("{formula} is missing; write {formula} == true")),
+        Value::Null => {
+            Err(format!("{formula} has no value; to treat that as false, write {formula} == true"))
+        }
         _ => Err(format!("{formula} is neither true nor false")),
     }
 }
@@ -170,16 +173,20 @@ fn calculate(
     fraction: fn(f64, f64) -> f64,
 ) -> Result<Value, String> {
     if let Some(missing) = [(left, a), (right, b)].iter().find(|(_, value)| value.is_null()) {
-        return Err(format!("{} is missing", missing.0));
+        return Err(no_value(missing.0));
     }
     if let (Some(a), Some(b)) = (a.as_i64(), b.as_i64()) {
-        return whole(a, b).map(Value::from).ok_or_else(|| format!("{left} and {right} are too large"));
+        return whole(a, b)
+            .map(Value::from)
+            .ok_or_else(|| format!("the result of calculating with {left} and {right} is too large"));
     }
     let (Some(a), Some(b)) = (a.as_f64(), b.as_f64()) else {
         return Err(format!("{left} and {right} have different types; text(…) turns a number into a text"));
     };
     let result = number(fraction(a, b));
-    result.map(Value::Number).ok_or_else(|| format!("{left} and {right} are too large"))
+    result
+        .map(Value::Number)
+        .ok_or_else(|| format!("the result of calculating with {left} and {right} is too large"))
 }
 
 /// Converts a float to JSON. Kubernetes rejects `3.0` where it expects an integer.

@@ -51,7 +51,8 @@ impl fmt::Display for Read {
 }
 
 impl Formula {
-    /// `around` is the precedence of the surrounding expression.
+    /// Writes the formula, in parentheses if its precedence is lower than `around`, the precedence
+    /// of the surrounding expression.
     fn write(&self, f: &mut fmt::Formatter<'_>, around: u8) -> fmt::Result {
         let own = self.precedence();
         if own < around {

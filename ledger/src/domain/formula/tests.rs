@@ -70,10 +70,10 @@ fn a_missing_field_can_be_compared_but_not_calculated_with() {
     assert_eq!(folded(op(missing(), FormulaOperation::Less, value(5))), Ok(json!(false)));
     assert_eq!(
         folded(op(missing(), FormulaOperation::Plus, value(5))).unwrap_err(),
-        "node.spec.size is missing"
+        "node.spec.size has no value; check that it exists and is spelled correctly"
     );
     let found = folded(Formula::Not(Box::new(missing()))).unwrap_err();
-    assert_eq!(found, "node.spec.size is missing; write node.spec.size == true");
+    assert_eq!(found, "node.spec.size has no value; to treat that as false, write node.spec.size == true");
 }
 
 #[test]
@@ -134,7 +134,10 @@ fn a_placeholder_is_filled_when_its_read_succeeded() {
     assert_eq!(filled(&body, &LiveValues::new()).unwrap_err(), "could not read now(Node a)");
     // In a merge patch, `null` would delete the field.
     let gone = placeholder(&field(Formula::Read(read("a")), "spec.size"));
-    assert_eq!(filled(&gone, &live).unwrap_err(), "now(Node a).spec.size is missing");
+    assert_eq!(
+        filled(&gone, &live).unwrap_err(),
+        "now(Node a).spec.size has no value; check that it exists and is spelled correctly"
+    );
     assert!(filled(&json!({"$": "text"}), &live).is_err());
 }
 
@@ -157,7 +160,10 @@ fn the_answer_of_an_earlier_call_can_be_a_part_of_an_address() {
     };
     let address = Read::Get("cc/user_tasks?id=a%2Fb".into());
     assert_eq!(known(json!("a/b")), Ok(field(Formula::Read(address), "status")));
-    assert_eq!(known(Value::Null).unwrap_err(), r#"header(task, "user-task-id") is missing"#);
+    assert_eq!(
+        known(Value::Null).unwrap_err(),
+        r#"header(task, "user-task-id") has no value; check that it exists and is spelled correctly"#
+    );
 }
 
 #[test]

@@ -28,8 +28,8 @@ pub struct Alert {
     pub firing: bool,
     /// Start of the current episode, or of the last one.
     pub since: Timestamp,
-    /// When the last episode ended. If the sender reported no end time, this is the start of that
-    /// episode. Only used to recognise late events.
+    /// When the alert was last resolved, for recognising late events. If the sender reported no end
+    /// time, this is the time when the alert last began to fire.
     pub until: Option<Timestamp>,
     /// Number of received events, including repetitions.
     #[serde(rename = "told")]
@@ -89,14 +89,15 @@ impl Alert {
     pub fn apply_event(mut self, event: &Event, now: Timestamp) -> (Alert, Change) {
         self.reports = self.reports.saturating_add(1);
         match event.state {
-            // A late copy of an event about an episode that has ended.
+            // Ignore a late copy of an event about an episode that has ended.
             State::Firing if !self.firing && self.until.is_some_and(|until| event.started < until) => {
                 (self, Change::Stale)
             }
             State::Firing if self.firing => {
                 let worse = event.severity > self.severity;
                 self.severity = self.severity.max(event.severity);
-                // A new episode may have begun without an event that ended the last one.
+                // Keep the latest start time. The alert may have ended and begun again without an
+                // event about its end.
                 self.since = self.since.max(event.started);
                 (self, if worse { Change::Worse } else { Change::Again })
             }
@@ -108,7 +109,7 @@ impl Alert {
                 self.turn(now, if went_on { Change::Again } else { Change::Began })
             }
             State::Resolved if !self.firing => (self, Change::Stale),
-            // A late event that ends an earlier episode.
+            // Ignore a late event that ends an earlier episode.
             State::Resolved if event.ended.is_some_and(|ended| ended < self.since) => (self, Change::Stale),
             State::Resolved => {
                 self.firing = false;
@@ -118,8 +119,8 @@ impl Alert {
         }
     }
 
-    /// Records a state change. Returns `otherwise`, but replaces `Change::Over` if the alert is
-    /// flapping, because the alert then stays active.
+    /// Records that the alert began or ended, and detects flapping. Returns the change `otherwise`,
+    /// except that a flapping alert stays active and never yields `Change::Over`.
     fn turn(mut self, now: Timestamp, otherwise: Change) -> (Alert, Change) {
         self.turns.retain(|turn| now.duration_since(*turn) < WINDOW);
         if self.turns.len() == MAX_TURNS {
@@ -143,7 +144,7 @@ impl Alert {
     }
 
     /// Ends flapping if the state has not changed for a while. Pass the returned change to
-    /// [`super::assign_to_incident`], as if an event had caused it.
+    /// [`super::Incident::apply_change`].
     pub fn settle(mut self, now: Timestamp) -> (Alert, Option<Change>) {
         let quiet = self.turns.last().is_none_or(|last| now.duration_since(*last) >= CALM);
         if !self.flapping || !quiet {

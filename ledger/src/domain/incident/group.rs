@@ -26,7 +26,7 @@ pub enum Group {
     /// Events with the same name.
     Name {
         cluster: Option<String>,
-        /// `None` for cluster-scoped events.
+        /// The namespace, or `None` for cluster-scoped events.
         namespace: Option<String>,
         name: String,
     },
@@ -56,8 +56,12 @@ impl Group {
 
     /// The group without its cluster, such as `shop/Deployment checkout`.
     pub fn place(&self) -> String {
-        let text = self.to_string();
-        text.split_once(": ").map_or(text.clone(), |(_, rest)| rest.to_string())
+        let namespace = self.namespace().map(|namespace| format!("{namespace}/")).unwrap_or_default();
+        match self {
+            Group::Workload { workload, .. } => format!("{namespace}{} {}", workload.kind, workload.name),
+            Group::Node { node, .. } => format!("Node {node}"),
+            Group::Name { name, .. } => format!("{namespace}{name}"),
+        }
     }
 
     pub fn cluster(&self) -> Option<&str> {
@@ -92,17 +96,7 @@ impl Group {
 
 impl fmt::Display for Group {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let place = |namespace: &Option<String>| {
-            let namespace = namespace.as_ref().map(|namespace| format!("{namespace}/"));
-            format!("{}: {}", self.cluster().unwrap_or("?"), namespace.unwrap_or_default())
-        };
-        match self {
-            Group::Workload { namespace, workload, .. } => {
-                write!(f, "{}{} {}", place(namespace), workload.kind, workload.name)
-            }
-            Group::Node { node, .. } => write!(f, "{}Node {node}", place(&None)),
-            Group::Name { namespace, name, .. } => write!(f, "{}{name}", place(namespace)),
-        }
+        write!(f, "{}: {}", self.cluster().unwrap_or("?"), self.place())
     }
 }
 

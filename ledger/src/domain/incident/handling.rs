@@ -1,6 +1,6 @@
 //! What Petrel does about an incident, and the evidence that it has collected.
 
-use super::course::Course;
+use super::execution::RuleExecution;
 use crate::event::{Event, Evidence};
 use crate::{RequestId, Target};
 use jiff::Timestamp;
@@ -12,14 +12,14 @@ use std::collections::BTreeSet;
 #[serde(default)]
 pub struct Handling {
     /// The rule that is handling the incident.
-    pub course: Option<Course>,
+    #[serde(rename = "course")]
+    pub execution: Option<RuleExecution>,
     /// Why Petrel is doing nothing at the moment, for people to read.
     pub note: Option<String>,
     /// Why no rule handles this incident any more. For example, an approver denied the request.
     pub rests: Option<String>,
-    /// The action and target of the last step, if that step ended without a request. `note` and
-    /// `rests` can then describe this target, so Petrel must check that the reader is allowed to
-    /// see the target (G13).
+    /// The action and target of the last step, if that step ended without a request. Readers need
+    /// permission to see this target, because `note` and `rests` can describe it (G13).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unplanned: Option<(String, Target)>,
     /// Reasons for which people were notified. Petrel notifies once per reason.

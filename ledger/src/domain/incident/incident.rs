@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 
 /// Maximum number of alert names that an incident stores.
 const MAX_NAMES: usize = 50;
-/// If an incident opens within this time after its group's last incident ended, it inherits the
-/// takeover and the denial of that incident. The fault may be the same, because replacing a pod
-/// ends the pod's alert without repairing the fault.
+/// A new incident inherits a takeover or a denial from its group's last incident, if that one ended
+/// within this time. The fault may be the same: replacing a pod ends its alert without repairing
+/// anything.
 pub const INHERITS_WITHIN: SignedDuration = SignedDuration::from_mins(15);
 
 /// All alerts of a group, from the first event until all are resolved. An ended incident never
@@ -51,7 +51,7 @@ pub struct Healing {
     pub rule: String,
     pub request: RequestId,
     pub asked: Timestamp,
-    /// `None` while the healing is running.
+    /// The result of the healing, or `None` while it is running.
     pub result: Option<HealingResult>,
     /// Whether the gate stored no request with the id `request`, for example for lack of a plan.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -122,7 +122,7 @@ impl Incident {
     /// read as one sentence.
     pub fn alert_names(&self) -> String {
         let names = self.names.iter().map(String::as_str).collect::<Vec<_>>().join(" + ");
-        // Cards show text in backticks as a command.
+        // Replace backticks, because cards would show the text between them as a command.
         names.replace('`', "'")
     }
 
@@ -149,6 +149,13 @@ impl Incident {
         }
     }
 
+    /// Applies a change of an alert that already belongs to this incident. Returns `None` if the
+    /// alert belongs to another incident, or if this incident has ended.
+    pub fn apply_change(self, alert: &Alert, change: Change, now: Timestamp) -> Option<Incident> {
+        let is_own = self.end.is_none() && alert.incident == Some(self.id);
+        is_own.then(|| self.apply_event(alert, change, now))
+    }
+
     /// Applies a change of one alert. The incident ends when no alert is active any more.
     fn apply_event(mut self, alert: &Alert, change: Change, now: Timestamp) -> Incident {
         self.severity = self.severity.max(alert.severity);
@@ -173,8 +180,8 @@ impl Incident {
         self.times.recovered.filter(|_| self.end.is_some())
     }
 
-    /// Returns who took over this incident. An inherited takeover does not count: the person
-    /// may not know that the problem is back, so people must still be notified.
+    /// Returns who took over this incident. Ignores a takeover inherited from an earlier incident,
+    /// because that person may not know that the problem is back.
     pub fn attended_by(&self) -> Option<&str> {
         self.taken.as_ref().filter(|(_, at)| *at >= self.times.detected).map(|(by, _)| by.as_str())
     }
@@ -216,7 +223,7 @@ impl Incident {
     }
 
     /// Hands the incident back to the rules.
-    pub fn give_back(self) -> IncidentResult {
+    pub fn hand_back(self) -> IncidentResult {
         let mut incident = self.not_ended()?;
         incident.taken.take().ok_or(IncidentRefusal::NotTaken)?;
         incident.denied = false;
@@ -299,11 +306,9 @@ pub fn assign_to_incident(
             let incident = incident.apply_event(&alert, change, now);
             (Alert { incident: Some(incident.id), ..alert }, Some(incident))
         }
-        (_, Some(incident)) if alert.incident == Some(incident.id) => {
-            let incident = incident.apply_event(&alert, change, now);
-            (alert, Some(incident))
+        (_, open) => {
+            let incident = open.and_then(|incident| incident.apply_change(&alert, change, now));
+            (alert, incident)
         }
-        // The alert belongs to another incident, or to one that has ended.
-        (_, _) => (alert, None),
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! event -> Alert (all events of one fingerprint)                  alert.rs
-//!       -> Group, file -> Incident (all alerts of one group)      group.rs, incident.rs
+//!       -> Incident (all alerts of one Group)                     group.rs, incident.rs
 //! ```
 //!
 //! | value | key | kept |
@@ -13,15 +13,15 @@
 //! | [`Handling`] | incident | for ever |
 //! | [`Silence`] | id | until its end |
 //! | [`Storm`] | cluster | for ever |
-//! | [`Brake`] | rule and target | for ever |
+//! | [`CircuitBreaker`] | rule and target | for ever |
 //! | [`HealingAttempt`] | rule, target and time | for the longest window of any limit |
 //!
 //! These types are stored as JSON. During an upgrade, replicas of the previous version read them
 //! too. So a new field needs a default, and existing fields must keep their format.
 
 mod alert;
-mod brake;
-mod course;
+mod breaker;
+mod execution;
 mod group;
 mod handling;
 #[expect(clippy::module_inception)]
@@ -31,8 +31,8 @@ mod silence;
 mod storm;
 
 pub use alert::{Alert, Change};
-pub use brake::{Brake, Braked, HealingAttempt};
-pub use course::{Course, Next, Proposed, StepEnd, Task, VerifyClause};
+pub use breaker::{BreakerRefusal, CircuitBreaker, HealingAttempt};
+pub use execution::{Next, Proposed, RuleExecution, StepEnd, Task, VerifyClause};
 pub use group::Group;
 pub use handling::{Handling, MetricEvidence, Seen};
 pub use incident::{End, Healing, HealingResult, INHERITS_WITHIN, Incident, Times, assign_to_incident};

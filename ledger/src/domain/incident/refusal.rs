@@ -8,7 +8,7 @@ pub enum IncidentRefusal {
     #[error("nobody has taken over the incident")]
     NotTaken,
     /// The healing does not exist or has ended.
-    #[error("this healing does not exist or has already ended")]
+    #[error("this automatic fix does not exist or has already ended")]
     NoHealing,
     /// The silence would match all events, or would last too long.
     #[error("{0}")]

@@ -54,8 +54,8 @@ pub struct Silence {
     pub until: Timestamp,
     pub by: String,
     pub why: String,
-    /// The earlier silence that this one ends. Stored silences never change, so that nobody with
-    /// access to the database can extend one.
+    /// The id of an earlier silence that this one ends. Silences are never edited, so that an
+    /// attacker with database access cannot extend one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ends: Option<Uuid>,
 }
@@ -85,7 +85,7 @@ impl Silence {
         Ok(Silence { id, matcher, from, until, by: by.to_string(), why: why.to_string(), ends: None })
     }
 
-    /// Returns a new silence that ends this one early. `id` is the id of the new one.
+    /// Returns a new silence with the id `id`, which ends `self` early.
     pub fn ended(&self, id: Uuid, by: &str) -> Silence {
         Silence { id, by: by.to_string(), ends: Some(self.id), ..self.clone() }
     }

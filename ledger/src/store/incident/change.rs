@@ -1,10 +1,10 @@
 //! Changes one incident.
 
-use super::signed::{AlertColumns, AttemptColumns, BrakeColumns, IncidentColumns};
+use super::signed::{AlertColumns, AttemptColumns, BreakerColumns, IncidentColumns};
 use super::write::write_change;
 use super::{HealingChange, StormState, document};
 use crate::event::Event;
-use crate::incident::{Alert, Brake, Handling, HealingAttempt, Incident, Seen, Silence};
+use crate::incident::{Alert, CircuitBreaker, Handling, HealingAttempt, Incident, Seen, Silence};
 use crate::store::rows::read;
 use crate::store::time::utc;
 use crate::{IncidentId, Ledger, Result, Wake, sql};
@@ -31,11 +31,11 @@ pub struct HealingState {
     /// The oldest 20 active alerts of the incident, each with its last firing event.
     pub alerts: Vec<(Alert, Event)>,
     /// The circuit breakers of the incident's target, one for each rule.
-    pub brakes: Vec<Brake>,
+    pub breakers: Vec<CircuitBreaker>,
     /// The healings that [`Since`] selects.
     pub attempts: Vec<HealingAttempt>,
-    /// Whether a circuit breaker or healing has no valid signature. Somebody may have changed
-    /// limits.
+    /// Whether a circuit breaker or a healing lacks a valid signature. If so, somebody may have
+    /// tampered with the limits of healing.
     pub limits_forged: bool,
     /// Silences that have not ended.
     pub silences: Vec<Silence>,
@@ -47,9 +47,9 @@ pub struct HealingState {
 
 impl HealingState {
     /// Returns the circuit breaker of a rule for the target of this incident.
-    pub fn brake(&self, rule: &str) -> Brake {
-        let brake = self.brakes.iter().find(|brake| brake.rule == rule);
-        brake.cloned().unwrap_or_else(|| Brake::new(rule, self.incident.group.clone()))
+    pub fn breaker(&self, rule: &str) -> CircuitBreaker {
+        let breaker = self.breakers.iter().find(|breaker| breaker.rule == rule);
+        breaker.cloned().unwrap_or_else(|| CircuitBreaker::new(rule, self.incident.group.clone()))
     }
 }
 
@@ -63,22 +63,22 @@ impl Ledger {
         now: Timestamp,
         decide: impl FnOnce(HealingState) -> (Option<HealingChange>, T),
     ) -> Result<Option<T>> {
-        let wrong = sql("change an incident");
-        let _turn = self.changing.acquire().await;
-        let mut tx = self.begin().await.map_err(wrong)?;
-        // Lock the cluster first, then the incident, which `fold_events` also locks. The next
-        // statement then sees all earlier changes.
+        let db_error = sql("change an incident");
+        let _permit = self.cluster_lock_permits.acquire().await;
+        let mut tx = self.begin().await.map_err(db_error)?;
+        // Lock the cluster, then the incident. `fold_events` locks the incident too, so the reads
+        // below see all earlier changes.
         let query = sqlx::query!(
             "select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce(cluster, ''))) from incident where id = $1",
             id.0
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let Some(incident) = self.lock_incident(&mut tx, id).await? else { return Ok(None) };
-        let (state, brakes) = self.read_state(&mut tx, &incident, since, now).await?;
+        let (state, breakers) = self.read_state(&mut tx, &incident, since, now).await?;
         let (change, outcome) = decide(state);
         if let Some(change) = change {
-            write_change(&mut tx, &self.keys, incident, &brakes, &change, now).await?;
-            tx.commit().await.map_err(wrong)?;
+            write_change(&mut tx, &self.keys, incident, &breakers, &change, now).await?;
+            tx.commit().await.map_err(db_error)?;
             self.wake(Wake::Card);
             if change.due_at <= now {
                 self.wake(Wake::Incident);
@@ -98,8 +98,8 @@ impl Ledger {
         Ok(incident.filter(|incident| incident.is_signed(self)))
     }
 
-    /// Reads everything that influences decisions. Also returns the revision of each circuit
-    /// breaker.
+    /// Reads everything that influences decisions about an incident. Also returns the revision of
+    /// each circuit breaker.
     async fn read_state(
         &self,
         tx: &mut PgConnection,
@@ -127,17 +127,17 @@ impl Ledger {
             incident.id
         );
         let row = query.fetch_one(&mut *tx).await.map_err(sql("read an incident"))?;
-        let brakes: Vec<BrakeColumns> = self.readable_rows("brake", &row.brakes);
+        let breakers: Vec<BreakerColumns> = self.readable_rows("brake", &row.brakes);
         let attempts: Vec<AttemptColumns> = self.readable_rows("attempt", &row.attempts);
         let alerts: Vec<AlertColumns> = self.readable_rows("alert", &row.alerts);
         let nodes_down: Vec<AlertColumns> = self.readable_rows("alert", &row.nodes_down);
         let count = attempts.len();
         let attempts: Vec<HealingAttempt> = attempts.iter().filter_map(|row| row.attempt(self)).collect();
-        let limits_forged = attempts.len() < count || brakes.iter().any(|brake| !brake.is_signed(self));
+        let limits_forged = attempts.len() < count || breakers.iter().any(|breaker| !breaker.is_signed(self));
         let own: Incident = read(&incident.doc)?;
         let state = HealingState {
             alerts: alerts.iter().filter_map(|alert| self.with_event(alert)).collect(),
-            brakes: brakes.iter().map(|brake| brake.brake(self, &own.group)).collect(),
+            breakers: breakers.iter().map(|breaker| breaker.breaker(self, &own.group)).collect(),
             incident: own,
             handling: read(&incident.handling)?,
             attempts,
@@ -146,13 +146,13 @@ impl Ledger {
             storm: self.storm_state(tx, incident.cluster.as_deref(), now).await?,
             nodes_down: nodes_down.iter().filter_map(|alert| alert.alert(self)).collect(),
         };
-        Ok((state, brakes.into_iter().map(|brake| (brake.rule, brake.revision)).collect()))
+        Ok((state, breakers.into_iter().map(|breaker| (breaker.rule, breaker.revision)).collect()))
     }
 
     /// Stores the evidence for an open incident, unless the incident already has evidence.
     pub async fn note_seen(&self, id: IncidentId, seen: Seen) -> Result<()> {
-        let wrong = sql("store the evidence of an incident");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("store the evidence of an incident");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let incident = self.lock_incident(&mut tx, id).await?;
         let Some(incident) = incident.filter(|incident| incident.ended_at.is_none()) else { return Ok(()) };
         let mut handling: Handling = read(&incident.handling)?;
@@ -171,8 +171,8 @@ impl Ledger {
             incident.revision,
             incident.signature
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
-        tx.commit().await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Card);
         Ok(())
     }

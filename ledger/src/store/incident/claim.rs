@@ -7,9 +7,9 @@ use crate::store::time::utc;
 use crate::{IncidentId, Ledger, RequestId, Result, sql};
 use jiff::{SignedDuration, Timestamp};
 
-/// Wake-ups since the last claim.
+/// The wake-ups that a worker has received since it last claimed incidents.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Heard {
+pub struct Wakeups {
     /// Whether an incident may be due.
     pub due: bool,
     /// Requests that have changed.
@@ -19,15 +19,15 @@ pub struct Heard {
 }
 
 impl Ledger {
-    /// Claims open incidents that are due or whose request has changed. Other replicas cannot claim
-    /// them until `now + lease`. Skips `except`, on which the caller is already working. If `heard`
-    /// is set, searches only incidents with a wake-up. Otherwise searches all incidents. Ends
-    /// incidents without a valid signature, so that they do not block others.
+    /// Claims open incidents that are due or whose request has changed, until `now + lease`. Skips
+    /// the incidents in `except`. If `heard` is set, considers only incidents that had a wake-up.
+    ///
+    /// Ends incidents without a valid signature, so that they do not block others.
     pub async fn claim_incidents(
         &self,
         limit: u32,
         except: &[IncidentId],
-        heard: Option<&Heard>,
+        heard: Option<&Wakeups>,
         lease: SignedDuration,
         now: Timestamp,
     ) -> Result<Vec<(Incident, Handling)>> {
@@ -36,7 +36,7 @@ impl Ledger {
             None => Some(Timestamp::MAX),
             Some(heard) => heard.due.then_some(now),
         };
-        let nothing = Heard::default();
+        let nothing = Wakeups::default();
         let heard = heard.unwrap_or(&nothing);
         let query = sqlx::query_scalar!(
             r#"/* incident.claim */ with looked_at as (

@@ -1,13 +1,13 @@
 //! Finds forged rows about healing, for `petrel audit verify`.
 
-use super::signed::{AttemptColumns, BrakeColumns, IncidentColumns, SilenceColumns};
+use super::signed::{AttemptColumns, BreakerColumns, IncidentColumns, SilenceColumns};
 use crate::store::rows::each;
 use crate::{Ledger, Result};
 use sqlx::PgConnection;
 
 impl Ledger {
-    /// Reads all incidents, circuit breakers and healings. Ignores those without a valid signature.
-    /// Rows from before migration 0046 have none.
+    /// Checks the signatures of all incidents, circuit breakers and healings. Skips rows with an
+    /// empty signature, because rows from before migration 0046 are not signed.
     pub(in crate::store) async fn check_healing(&self, conn: &mut PgConnection) -> Result<()> {
         let incidents = sqlx::query_scalar!(
             r#"select row_to_json(i)::text as "row!" from incident i where signature <> ''"#
@@ -21,11 +21,11 @@ impl Ledger {
             Some(())
         })
         .await?;
-        let brakes = sqlx::query_scalar!(
+        let breakers = sqlx::query_scalar!(
             r#"select row_to_json(b)::text as "row!" from brake b where signature <> ''"#
         );
-        each(brakes.fetch(&mut *conn), |row| {
-            Some(self.readable::<BrakeColumns>("brake", row)?.is_signed(self))
+        each(breakers.fetch(&mut *conn), |row| {
+            Some(self.readable::<BreakerColumns>("brake", row)?.is_signed(self))
         })
         .await?;
         let attempts = sqlx::query_scalar!(

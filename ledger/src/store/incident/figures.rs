@@ -51,7 +51,7 @@ impl Ledger {
     /// Returns up to 3 actions that helped in similar incidents, the most useful first. Similar
     /// means the same target, or the same alert in the same namespace.
     pub async fn helped_before(&self, incident: &Incident) -> Result<Vec<Helped>> {
-        let wrong = sql("find earlier fixes");
+        let db_error = sql("find earlier fixes");
         let query = sqlx::query_scalar!(
             r#"/* incident.helped */ select row_to_json(i)::text as "incident!" from incident i
                where id <> $3 and id in (
@@ -61,7 +61,7 @@ impl Ledger {
             utc(incident.times.began - FIX_HISTORY_PERIOD),
             incident.id.0
         );
-        let rows = query.fetch_all(&self.pool).await.map_err(wrong)?;
+        let rows = query.fetch_all(&self.pool).await.map_err(db_error)?;
         let earlier = self.signed_incidents(&rows).into_iter().map(|(earlier, _)| earlier);
         let healings = earlier.filter(|earlier| is_similar(earlier, incident)).flat_map(|one| one.healings);
         let results = healings.filter_map(|healing| match healing.result? {
@@ -75,7 +75,7 @@ impl Ledger {
             &results.keys().copied().collect::<Vec<_>>()
         );
         let mut actions: BTreeMap<String, (i64, Vec<(RequestId, Timestamp)>)> = BTreeMap::new();
-        for row in query.fetch_all(&self.pool).await.map_err(wrong)? {
+        for row in query.fetch_all(&self.pool).await.map_err(db_error)? {
             let (tried, helped) = actions.entry(row.action).or_default();
             *tried += 1;
             if results[&row.id] {
@@ -129,8 +129,8 @@ impl Ledger {
         Ok(rules)
     }
 
-    /// Counts the incidents that opened since a time, grouped by how they ended. The rest count as
-    /// `open`.
+    /// Counts the incidents that opened since a time, grouped by how they ended. Incidents that
+    /// have not ended count as `open`.
     pub async fn incident_figures(&self, since: Timestamp) -> Result<Vec<(String, i64)>> {
         let query = sqlx::query_scalar!(
             r#"select row_to_json(i)::text as "incident!" from incident i where opened_at >= $1"#,

@@ -26,8 +26,8 @@ pub struct BatchState {
     pub events: Vec<i64>,
     /// The alerts of these events, and alerts that may have stopped flapping.
     pub alerts: Vec<Alert>,
-    /// Open incidents that the events or alerts may belong to. For groups without one, the
-    /// incidents that ended recently, oldest first.
+    /// Open incidents that the events or alerts may belong to. For a group without an open
+    /// incident, the list contains its recently ended incidents, oldest first.
     pub incidents: Vec<Incident>,
     /// Clusters with an alert storm.
     pub storms: Vec<String>,
@@ -70,11 +70,11 @@ impl Ledger {
         now: Timestamp,
         decide: impl FnOnce(BatchState) -> BatchChanges,
     ) -> Result<bool> {
-        let wrong = sql("apply events");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("apply events");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let query =
             sqlx::query_scalar!(r#"select pg_try_advisory_xact_lock(hashtext('petrel.fold')) as "is_mine!""#);
-        let is_mine = query.fetch_one(&mut *tx).await.map_err(wrong)?;
+        let is_mine = query.fetch_one(&mut *tx).await.map_err(db_error)?;
         if !is_mine {
             return Ok(false);
         }
@@ -88,8 +88,8 @@ impl Ledger {
         record_all(&mut tx, &folded.entries, now).await?;
         let query =
             sqlx::query!("/* incident.fold */ delete from event_waiting where id = any ($1)", &events);
-        query.execute(&mut *tx).await.map_err(wrong)?;
-        tx.commit().await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
+        tx.commit().await.map_err(db_error)?;
         if cards {
             self.wake(Wake::Card);
             self.wake(Wake::Incident);
@@ -146,7 +146,8 @@ impl Ledger {
             utc(now - INHERITS_WITHIN)
         );
         let rows: Vec<String> = query.fetch_all(tx).await.map_err(sql("read ended incidents"))?;
-        // The column `ended_at` is not signed, so the signed document decides.
+        // The column `ended_at` is not signed, so check in the signed document whether the incident
+        // has ended.
         let incidents = self.signed_incidents(&rows).into_iter().map(|(incident, _)| incident);
         let mut ended: Vec<Incident> = incidents.filter(|incident| incident.end.is_some()).collect();
         ended.sort_by_key(|incident| (incident.ended_at(), incident.id));
@@ -288,7 +289,7 @@ async fn write_alerts(tx: &mut PgConnection, keys: &Keys, rows: &[AlertRow], now
     let alerts: Vec<&Alert> = rows.iter().map(|row| &row.alert).collect();
     let fingerprints: Vec<String> = alerts.iter().map(|alert| alert.fingerprint.to_string()).collect();
     let docs: Vec<String> = alerts.iter().map(document).collect();
-    // Without a new event, the JSON text is `null`.
+    // For an alert without a new event, the JSON text of the event is `null`.
     let events: Vec<String> = rows.iter().map(|row| document(&row.event)).collect();
     let signatures = alerts.iter().zip(&fingerprints).zip(&docs).map(|((alert, fingerprint), doc)| {
         let incident = alert.incident.map(|id| id.0);

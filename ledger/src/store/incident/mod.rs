@@ -8,7 +8,7 @@
 //!
 //! The database table of alerts is called `trouble`.
 
-mod brake;
+mod breaker;
 mod change;
 mod claim;
 mod compare;
@@ -20,14 +20,14 @@ mod storm;
 mod write;
 
 pub use change::{HealingState, Since};
-pub use claim::Heard;
+pub use claim::Wakeups;
 pub use figures::{Helped, RuleFigures};
 pub use fold::{AlertRow, BatchChanges, BatchKeys, BatchState, IncidentRow};
 pub use read::IncidentFilter;
 pub use storm::{StormChange, StormState};
 pub use write::HealingChange;
 
-use crate::incident::{Brake, Group};
+use crate::incident::{CircuitBreaker, Group};
 use crate::store::rows::read;
 use crate::store::time::utc;
 use crate::{Ledger, RequestId, Result, Wake, sql};

@@ -183,9 +183,8 @@ impl Ledger {
         Some((row.alert(self)?, row.event(self)?))
     }
 
-    /// Reads the last event from the row of an alert. Returns `None` if the alert is resolved, even
-    /// if it still counts as active because it flaps. Otherwise a watcher would not report that the
-    /// problem has begun again.
+    /// Reads the last event from the row of a firing alert. Returns `None` for a resolved alert,
+    /// even a flapping one, so that the watcher reports the problem if it begins again.
     pub(in crate::store) fn last_event(&self, row: &str) -> Option<Event> {
         let (alert, event) = self.with_event(&self.readable::<AlertColumns>("alert", row)?)?;
         alert.firing.then_some(event)

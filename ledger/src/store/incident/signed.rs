@@ -7,7 +7,7 @@
 //! Statements return rows as JSON, which preserves the exact text of each signed document.
 
 use crate::event::Event;
-use crate::incident::{Alert, Brake, Group, HealingAttempt, Incident};
+use crate::incident::{Alert, CircuitBreaker, Group, HealingAttempt, Incident};
 use crate::store::rows::{read, text};
 use crate::store::time::micros;
 use crate::{IncidentId, Keys, Ledger};
@@ -20,7 +20,8 @@ pub(super) struct IncidentColumns {
     pub id: Uuid,
     pub place: String,
     pub cluster: Option<String>,
-    /// Increases with every change, so that nobody can restore an earlier state unnoticed.
+    /// The revision increases with every change, so that nobody can restore an earlier state
+    /// unnoticed.
     pub revision: i64,
     #[serde(deserialize_with = "text")]
     pub doc: String,
@@ -120,7 +121,7 @@ impl StormColumns {
 }
 
 #[derive(Deserialize)]
-pub(super) struct BrakeColumns {
+pub(super) struct BreakerColumns {
     pub rule: String,
     pub place: String,
     pub revision: i64,
@@ -130,25 +131,26 @@ pub(super) struct BrakeColumns {
     signature: String,
 }
 
-impl BrakeColumns {
+impl BreakerColumns {
     pub fn is_signed(&self, ledger: &Ledger) -> bool {
-        let fields = brake(&self.rule, &self.place, self.revision, &self.doc);
+        let fields = breaker(&self.rule, &self.place, self.revision, &self.doc);
         ledger.is_signed("brake", format_args!("{} at {}", self.rule, self.place), &fields, &self.signature)
     }
 
-    /// Returns the circuit breaker. Without a valid signature, keeps only the number of ineffective
-    /// healings and the blocked state, which a database trigger protects.
-    pub fn brake(&self, ledger: &Ledger, target: &Group) -> Brake {
+    /// Returns the circuit breaker. If its signature is invalid, keeps only the two values that a
+    /// database trigger protects: the number of ineffective healings, and whether the rule is
+    /// blocked.
+    pub fn breaker(&self, ledger: &Ledger, target: &Group) -> CircuitBreaker {
         #[derive(Deserialize)]
         struct Count {
             ineffective: u32,
         }
-        let brake = if self.is_signed(ledger) { ledger.readable("brake", &self.doc) } else { None };
-        let brake: Brake = brake.unwrap_or_else(|| {
+        let breaker = if self.is_signed(ledger) { ledger.readable("brake", &self.doc) } else { None };
+        let breaker: CircuitBreaker = breaker.unwrap_or_else(|| {
             let ineffective = read(&self.doc).map_or(0, |count: Count| count.ineffective);
-            Brake { ineffective, ..Brake::new(&self.rule, target.clone()) }
+            CircuitBreaker { ineffective, ..CircuitBreaker::new(&self.rule, target.clone()) }
         });
-        Brake { blocked: brake.blocked.or(self.blocked_at), ..brake }
+        CircuitBreaker { blocked: breaker.blocked.or(self.blocked_at), ..breaker }
     }
 }
 
@@ -186,7 +188,7 @@ pub(super) fn storm(cluster: &str, rages: bool, doc: &str) -> impl Serialize {
     ([cluster.to_string(), rages.to_string()], doc.to_string())
 }
 
-pub(super) fn brake(rule: &str, place: &str, revision: i64, doc: &str) -> impl Serialize {
+pub(super) fn breaker(rule: &str, place: &str, revision: i64, doc: &str) -> impl Serialize {
     ([rule.to_string(), place.to_string(), revision.to_string()], doc.to_string())
 }
 

@@ -32,11 +32,11 @@ impl Ledger {
         now: Timestamp,
         decide: impl FnOnce(StormState) -> (Option<StormChange>, T),
     ) -> Result<T> {
-        let wrong = sql("check for an alert storm");
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let db_error = sql("check for an alert storm");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let query =
             sqlx::query!("select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext($1))", cluster);
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let state = self.storm_state(&mut tx, Some(cluster), now).await?;
         let (change, outcome) = decide(state);
         if let Some(StormChange { storm, entry }) = change {
@@ -49,9 +49,9 @@ impl Ledger {
                 rages,
                 self.keys.sign("storm", &signed::storm(cluster, rages, &doc))
             );
-            query.execute(&mut *tx).await.map_err(wrong)?;
+            query.execute(&mut *tx).await.map_err(db_error)?;
             record_all(&mut tx, entry.as_slice(), now).await?;
-            tx.commit().await.map_err(wrong)?;
+            tx.commit().await.map_err(db_error)?;
         }
         Ok(outcome)
     }
@@ -69,7 +69,8 @@ impl Ledger {
                 (select count(*) from trouble where cluster = $1 and began_at between $2 and $3) as "arrivals!""#,
             cluster,
             utc(now - SignedDuration::from_mins(1)),
-            // Include the near future, because the clocks of replicas differ.
+            // Also count alerts that begin in the near future, because the clocks of replicas
+            // differ.
             utc(now + SignedDuration::from_mins(1))
         );
         let row = query.fetch_one(tx).await.map_err(sql("check for an alert storm"))?;
@@ -96,16 +97,16 @@ impl Ledger {
 
     /// Lists clusters with open incidents or an alert storm.
     pub async fn unhealthy_clusters(&self) -> Result<Vec<String>> {
-        let wrong = sql("list unhealthy clusters");
+        let db_error = sql("list unhealthy clusters");
         let query =
             sqlx::query_scalar!(r#"select row_to_json(s)::text as "storm!" from storm s where rages"#);
-        let storms = query.fetch_all(&self.pool).await.map_err(wrong)?;
+        let storms = query.fetch_all(&self.pool).await.map_err(db_error)?;
         let storms = storms.iter().filter_map(|row| self.readable::<StormColumns>("storm", row));
         let storms = storms.filter(|storm| storm.is_signed(self)).map(|storm| storm.cluster);
         let query = sqlx::query_scalar!(
             r#"select distinct cluster as "cluster!" from incident where ended_at is null and cluster is not null"#
         );
-        let clusters = query.fetch_all(&self.pool).await.map_err(wrong)?;
+        let clusters = query.fetch_all(&self.pool).await.map_err(db_error)?;
         Ok(clusters.into_iter().chain(storms).collect::<BTreeSet<_>>().into_iter().collect())
     }
 }

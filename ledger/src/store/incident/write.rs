@@ -3,7 +3,7 @@
 
 use super::signed::IncidentColumns;
 use super::{HealingEntry, document, record_all, signed};
-use crate::incident::{Brake, Handling, HealingAttempt, HealingResult, Incident, Silence};
+use crate::incident::{CircuitBreaker, Handling, HealingAttempt, HealingResult, Incident, Silence};
 use crate::store::outbox::post_card;
 use crate::store::time::utc;
 use crate::{Keys, Ledger, Place, RequestId, RequestState, Result, Wake, sql};
@@ -22,11 +22,11 @@ pub struct HealingChange {
     pub due_at: Timestamp,
     /// The request that the incident waits for, and its last known state.
     pub waits_for: Option<(RequestId, Option<RequestState>)>,
-    pub brake: Option<Brake>,
+    pub breaker: Option<CircuitBreaker>,
     /// A healing that has started, with the id of its first request.
     pub started: Option<(RequestId, HealingAttempt)>,
     pub ended: Option<(RequestId, HealingResult, HealingAttempt)>,
-    /// New silences, or the ends of earlier ones.
+    /// New silences, and earlier silences that this change ends.
     pub silences: Vec<Silence>,
     pub entries: Vec<HealingEntry>,
     /// Messages for chat rooms: idempotency key, room and content.
@@ -40,7 +40,7 @@ impl HealingChange {
             handling,
             due_at,
             waits_for: None,
-            brake: None,
+            breaker: None,
             started: None,
             ended: None,
             silences: Vec::new(),
@@ -50,20 +50,20 @@ impl HealingChange {
     }
 }
 
-/// Writes the change. `brakes` contains the revisions of the circuit breakers for this target.
+/// Writes the change. `breakers` contains the revisions of the circuit breakers for this target.
 pub(super) async fn write_change(
     tx: &mut PgConnection,
     keys: &Keys,
     incident: IncidentColumns,
-    brakes: &HashMap<String, i64>,
+    breakers: &HashMap<String, i64>,
     change: &HealingChange,
     now: Timestamp,
 ) -> Result<()> {
     let incident = incident.next(document(&change.incident), document(&change.handling), keys);
     write_incident(tx, &incident, change).await?;
-    if let Some(brake) = &change.brake {
-        let revision = brakes.get(&brake.rule).map_or(0, |revision| revision.saturating_add(1));
-        write_brake(tx, keys, &incident, brake, revision).await?;
+    if let Some(breaker) = &change.breaker {
+        let revision = breakers.get(&breaker.rule).map_or(0, |revision| revision.saturating_add(1));
+        write_breaker(tx, keys, &incident, breaker, revision).await?;
     }
     if let Some((id, attempt)) = &change.started {
         begin_attempt(tx, keys, &incident, id.0, attempt, now).await?;
@@ -109,26 +109,26 @@ async fn write_incident(
     query.execute(tx).await.map(drop).map_err(sql("write an incident"))
 }
 
-async fn write_brake(
+async fn write_breaker(
     tx: &mut PgConnection,
     keys: &Keys,
     incident: &IncidentColumns,
-    brake: &Brake,
+    breaker: &CircuitBreaker,
     revision: i64,
 ) -> Result<()> {
-    let doc = document(brake);
+    let doc = document(breaker);
     let query = sqlx::query!(
         "insert into brake (rule, place, cluster, doc, blocked_at, revision, signature)
          values ($1, $2, $3, $4::text::json, $5, $6, $7)
          on conflict (rule, place) do update set doc = excluded.doc, blocked_at = excluded.blocked_at,
              revision = excluded.revision, signature = excluded.signature",
-        brake.rule,
+        breaker.rule,
         incident.place,
         incident.cluster,
         doc,
-        brake.blocked.map(utc),
+        breaker.blocked.map(utc),
         revision,
-        keys.sign("brake", &signed::brake(&brake.rule, &incident.place, revision, &doc))
+        keys.sign("brake", &signed::breaker(&breaker.rule, &incident.place, revision, &doc))
     );
     query.execute(tx).await.map(drop).map_err(sql("write a circuit breaker"))
 }
@@ -193,14 +193,14 @@ impl Ledger {
     /// Stores a silence that belongs to no single incident, with its log entry. Makes the open
     /// incidents of its cluster due at once.
     pub async fn keep_silence(&self, silence: &Silence, entry: HealingEntry, now: Timestamp) -> Result<()> {
-        let wrong = sql("store a silence");
+        let db_error = sql("store a silence");
         let cluster = silence.matcher.cluster.as_deref();
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(db_error)?;
         // Take the lock of `change_incident`, so that every later decision sees the silence.
         let query =
             sqlx::query("select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce($1, '')))")
                 .bind(cluster);
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         write_silence(&mut tx, &self.keys, silence).await?;
         record_all(&mut tx, &[entry], now).await?;
         // Lock incidents in the same order as `fold_events` to avoid deadlocks.
@@ -210,8 +210,8 @@ impl Ledger {
         )
         .bind(cluster)
         .bind(utc(now));
-        query.execute(&mut *tx).await.map_err(wrong)?;
-        tx.commit().await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Incident);
         Ok(())
     }

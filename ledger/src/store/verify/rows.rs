@@ -58,7 +58,8 @@ impl Recorded {
         let is_change = ["request.", "vote.", "run."].iter().any(|family| self.kind.starts_with(family));
         match self.kind.as_str() {
             "request.expired" => Some(state == Expired),
-            // `end_forged` chooses one of these states, and does not record which.
+            // A forged request ends in one of these states, but its log entry does not say in
+            // which.
             "request.forged" => Some(matches!(state, Expired | Failed | Unknown)),
             _ => self.body().state.filter(|_| is_change).map(|recorded| recorded == state.as_str()),
         }
@@ -91,9 +92,9 @@ fn is_approved(request: &Request, votes: &[Vote]) -> bool {
     }
 }
 
-/// Returns the time from which all new requests have signed steps and successes. This is one day
-/// after migration 0165, so that replicas of the previous version have time to stop. The serving
-/// role can change neither this time nor the signed time of a request.
+/// Returns the time from which requests must have signed steps and successes. It is one day after
+/// migration 0165, which gives older replicas time to stop. An attacker with the serving role
+/// cannot change it.
 async fn signed_since(conn: &mut PgConnection) -> Result<Timestamp> {
     let query = sqlx::query_scalar(
         "select installed_on + interval '1 day' from _sqlx_migrations where version = 165",
@@ -188,8 +189,8 @@ impl Ledger {
                 fault(format!("nobody approved its run {}", run.id));
             }
         }
-        // A missing signature is not a fault, because `verified` then has no effect. A wrong
-        // signature is a fault.
+        // Report only a wrong signature of a run's verification. A missing signature is harmless,
+        // because Petrel then treats the run as not verified.
         for run in runs {
             let is_wrong = |signature: &str| !self.keys.verify("verified", &run.id, signature);
             if run.verified_signature.as_deref().is_some_and(is_wrong) {
@@ -198,8 +199,8 @@ impl Ledger {
         }
     }
 
-    /// Describes the steps and the success of a request that have no valid signature. `stored` is
-    /// the number of its steps, including unreadable ones.
+    /// Returns a message for a request's steps and for its success, if they lack a valid signature.
+    /// `stored` is the number of its steps, including unreadable ones.
     fn unsigned_results(&self, request: &Request, steps: &[StepRow], stored: i64) -> Vec<String> {
         let signed = steps.iter().filter(|step| step.signature.is_some() && self.is_signed_step(step));
         let unsigned_steps = stored - signed.count() as i64;

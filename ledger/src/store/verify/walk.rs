@@ -72,7 +72,8 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    /// `trusted` are the public keys for checkpoints, newest first.
+    /// Starts a verification against these checkpoints. `trusted` are their public keys, newest
+    /// first.
     pub fn new(checkpoints: &[Checkpoint], trusted: &[String]) -> Walk {
         let mut walk = Walk {
             signed: BTreeMap::new(),
@@ -190,8 +191,8 @@ impl Walk {
         if computed == sealed {
             self.doubted = None;
         } else if self.doubted.take().is_some_and(|before| link(&before, seq, &leaf) == sealed) {
-            // This hash follows from the recomputed hash of the previous position. So the previous
-            // entry is intact, and somebody has changed its stored hash in the seal.
+            // This entry's stored hash follows from the recomputed hash of the previous entry. So
+            // the previous entry is intact, and only its hash in the seal was changed.
             self.seal_was_edited(seq - 1);
         } else {
             self.fault(Fault::Edited { seq, id: seal.ids[at] });
@@ -206,7 +207,7 @@ impl Walk {
         self.hash = self.previous;
     }
 
-    /// Handles the entries after the last seal. They are new or were inserted by somebody.
+    /// Handles the entries after the last seal. Such entries are either new or forged.
     pub fn pass(&mut self) {
         while !self.ahead.is_empty() {
             self.pass_one();

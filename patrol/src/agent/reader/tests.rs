@@ -78,7 +78,8 @@ impl Node {
                 journal: false,
                 input: false,
                 petrel: Some(Address { url: String::new(), token: String::new() }),
-                // Each call of `look` loads these rules again, which must not drop a line.
+                // Return the rules on every call, so that the reader reloads them all the time. A
+                // reload must not drop a line.
                 rules: RuleOrigin::Own(Box::new(move || Some(rules.clone()))),
                 hide: str::to_string,
             };

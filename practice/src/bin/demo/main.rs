@@ -132,8 +132,8 @@ async fn story(production: &Practice, trouble_after: Duration) {
     }
 }
 
-/// Starts a practice cluster. The first start creates a running shop with a history. Later, pods
-/// start slowly enough to watch.
+/// Starts a practice cluster. On the first start, fills it with a running sample shop and its
+/// history. After that, pods start slowly enough for people to watch.
 async fn cluster(files: &Files, name: &str) -> anyhow::Result<Practice> {
     let data = files.cluster_data(name);
     let config = PracticeConfig {

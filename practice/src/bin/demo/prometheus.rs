@@ -198,7 +198,8 @@ async fn measure_past(folder: &Path, clusters: &[(&'static str, &Practice); 2]) 
         .context("cannot write the history of metrics")?
         .context("cannot write the history of metrics")?;
     let made = Command::new("promtool")
-        // With the default block length of two hours, promtool would read the text once per block.
+        // Use long blocks, because promtool reads the whole input once per block (default: two
+        // hours).
         .args(["tsdb", "create-blocks-from", "--max-block-duration=720h", "openmetrics"])
         .args([&text, &folder.join("tsdb")])
         .stdin(Stdio::null())

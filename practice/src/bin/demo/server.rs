@@ -22,9 +22,9 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a server and waits until `/-/ready` succeeds. The server has its own process group,
-    /// so Ctrl-C does not reach it. One argument must contain the data folder, so that a later
-    /// start of the demo can recognise a leftover server.
+    /// Starts a server in its own process group, out of reach of Ctrl-C, and waits until it is
+    /// ready. One argument must contain the data folder, by which the next demo recognises a
+    /// leftover server.
     pub async fn start(
         name: &'static str,
         folder: &Path,

@@ -29,7 +29,7 @@ pub fn bad_release(production: &Practice) -> Option<(String, String)> {
     if all.iter().any(is_bad) {
         return None;
     }
-    // Choose another workload than last time, because Petrel would treat the same one as a
+    // Choose a different workload than last time. Otherwise Petrel would treat the crash as a
     // recurrence of the old problem.
     let mut next = all.into_iter().min_by_key(revision)?;
     let name = next["metadata"]["name"].as_str()?.to_owned();

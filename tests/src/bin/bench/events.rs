@@ -14,8 +14,8 @@ use sqlx::{AssertSqlSafe, Executor, PgPool};
 use std::time::Instant;
 use tests::figure::{self, percentile, row};
 
-/// Number of events that a cluster sends in one second, and how many of them are new.
-/// The others are repetitions.
+/// Number of events that a cluster sends in one second. `NEW` of them are new, and the rest repeat
+/// earlier events.
 const PER_SECOND: usize = 50_000;
 const NEW: usize = PER_SECOND / 20;
 const SECONDS: usize = 6;
@@ -28,8 +28,8 @@ const DAYS: &str = "do $$ declare one date; begin
             'cluster_event_' || to_char(one, 'YYYYMMDD'), one, one + 1);
     end loop; end $$";
 
-/// Inserts $1 events of 3 clusters, 40 namespaces and 2,000 workloads. Every 997th event is an
-/// `OOMKilling`; the prime number spreads these events evenly.
+/// Inserts as many events as the parameter $1 says, for 3 clusters, 40 namespaces and 2,000
+/// workloads. Every 997th event is an `OOMKilling`; a prime spreads them evenly.
 const FILL: &str = "insert into cluster_event
     select (at at time zone 'UTC')::date, lpad(to_hex(n), 32, '0')::uuid, 'prod-' || n % 3, 'team-' || n % 40, 'Pod',
         'app-' || n % 2000 || '-7d9f8b6c5d-x2x4z', 'app-' || n % 2000,

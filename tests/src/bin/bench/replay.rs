@@ -60,7 +60,7 @@ pub fn measure() {
     }
 }
 
-/// The result of one policy with one load, and the total load.
+/// The simulated result of one scaling policy for one load curve, and the total load of that curve.
 type Row = (ReplayOutcome, f64);
 
 fn report(name: &str, all: Vec<Vec<f64>>, season: usize, step: Duration) {
@@ -101,7 +101,7 @@ fn report(name: &str, all: Vec<Vec<f64>>, season: usize, step: Duration) {
     }
 }
 
-/// Returns the number of loads for which Petrel made a proposal, and the results of these loads.
+/// Formats how many load curves got a proposal from Petrel, and the mean results for these curves.
 fn acting(runs: &[Run]) -> String {
     let acted: Vec<&Run> = runs.iter().filter(|run| run.acted).collect();
     let mean = |of: &dyn Fn(&Run) -> f64| acted.iter().map(|run| of(run)).sum::<f64>() / acted.len() as f64;

@@ -3,8 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use ledger::{
-    Ask, Blast, Condition, Decision, Flow, Formula, FormulaOperation, ObjectRef, PatchKind, Plan, Read,
-    Related, Request, RequestId, Risk, Step, Target, Verify,
+    Ask, BlastRadius, Condition, Decision, Flow, Formula, FormulaOperation, ObjectRef, PatchKind, Plan, Read,
+    Request, RequestId, RequestOrigin, Risk, Step, Target, Verify,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -206,7 +206,7 @@ async fn submit(env: &Environment, name: &str) -> Result<()> {
             },
         ],
         diff: String::new(),
-        blast: Blast::default(),
+        blast: BlastRadius::default(),
         risk: Risk::Low,
         prior: json!({}),
         undo: Vec::new(),
@@ -218,6 +218,6 @@ async fn submit(env: &Environment, name: &str) -> Result<()> {
     let shown = plan.shown(env.ledger.keys(), |_| {});
     let decision = Decision::Allow { rule: "bench".into() };
     let request = Request::new(RequestId::new(), ask, shown, decision, "bench".into(), Timestamp::now());
-    env.ledger.submit(&request, &plan, &[], &Related::Nothing).await?;
+    env.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await?;
     Ok(())
 }

@@ -62,9 +62,8 @@ async fn workloads(env: &Environment, count: usize) -> Result<()> {
     Ok(())
 }
 
-/// Sends 50 requests per second that need no approval.
-/// Measures the time from each request until its call is in the cluster's audit log.
-/// Applies the first action to all workloads, then the second one.
+/// Measures the time from a request until its call is in the cluster's audit log, at 50 requests
+/// per second without approval. Applies the first action to all workloads, then the second.
 async fn allowed_request_to_first_call(actions: [&str; 2], target: &str) -> Result<()> {
     let mut env = Environment::for_figures().await?;
     allow_all(&env)?;
@@ -162,9 +161,9 @@ fn allow_all(env: &Environment) -> Result<()> {
     Ok(std::fs::write(env.folder().join("policy.toml"), policy)?)
 }
 
-/// Measures the time for running a queue of approved requests. Fills the queue while no replica
-/// runs requests, then starts three replicas. The action `pause` changes a single field. `restart`
-/// also makes the practice cluster replace a pod, on the same CPU cores.
+/// Measures how long three replicas need for a full queue of approved requests. The action `pause`
+/// only changes a field. `restart` is slower, because the practice cluster replaces a pod on the
+/// same CPU cores.
 async fn drain(action: &str, target: &str) -> Result<()> {
     let mut env = Environment::for_figures().await?;
     env.write_config(0)?;

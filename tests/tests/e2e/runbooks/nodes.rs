@@ -37,7 +37,7 @@ async fn nodes_of_cluster_api_and_karpenter_are_added_and_removed() {
     runbooks.succeeds(&format!("node-remove node/{}", gpu[0])).await;
     assert!(!nodes(&runbooks, "gpu-").await.contains(&gpu[0]));
     let unknown = runbooks.refused("node-remove node/node-1").await;
-    assert!(unknown.contains("is missing"), "Petrel refuses nodes whose machine is unknown: {unknown}");
+    assert!(unknown.contains("has no value"), "Petrel refuses nodes whose machine is unknown: {unknown}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

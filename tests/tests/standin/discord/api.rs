@@ -3,7 +3,7 @@
 use super::environment::*;
 use serde_json::{Value, json};
 use tests::discord::{APP, Rules, TOKEN, permission};
-use tests::fault::Trouble;
+use tests::fault::PlatformFault;
 
 #[tokio::test]
 async fn tokens_channels_and_permissions_are_checked_with_discords_codes() {
@@ -116,7 +116,7 @@ async fn messages_beyond_discords_limits_are_refused_with_the_position() {
 async fn a_repeated_nonce_returns_the_existing_message() {
     let env = Environment::new(Rules::default()).await;
     let body = json!({"content": "card", "nonce": "card-1", "enforce_nonce": true});
-    env.discord.faults().plan("POST /channels", Trouble::LoseAnswer);
+    env.discord.faults().plan("POST /channels", PlatformFault::LoseAnswer);
     let url = format!("{}{}", env.discord.url(), env.messages());
     let lost = env.http.post(&url).header("authorization", format!("Bot {TOKEN}")).json(&body).send().await;
     assert!(lost.is_err(), "the answer is lost");

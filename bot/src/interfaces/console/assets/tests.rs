@@ -52,7 +52,8 @@ fn every_text_colour_has_enough_contrast_in_both_themes() {
         }
         for mark in ["neutral", "waiting", "working", "good", "bad", "focus"] {
             let ratio = contrast(colour(css, mark), colour(css, "surface"));
-            // WCAG requires 3:1 only if colour alone shows the state. Each mark also has a text.
+            // A contrast below 3:1 is enough, because each mark also has a text. WCAG requires 3:1
+            // only if colour alone shows the state.
             assert!(ratio >= 2.3, "{theme}: the mark {mark} is {ratio:.2}:1");
         }
     }

@@ -3,7 +3,7 @@
 use super::{
     icon,
     parts::{block, cluster_badge, code, local, time, tone},
-    prose::prose,
+    prose::{prose, without_code},
 };
 use crate::cards::{Button, ButtonAction, Card, PAST, StepLine, Table, draw::time_at, quoted, visible};
 use ledger::RequestId;
@@ -22,8 +22,8 @@ pub struct Clicks {
     pub from: &'static str,
 }
 
-/// Draws a card. `told` is the answer to the reader's last click, with the id of the clicked card's
-/// request.
+/// Draws a card. `told` is Petrel's answer to the reader's last click, which appears only on the
+/// card of that request.
 pub fn card(card: &Card, clicks: &Clicks, told: Option<&(RequestId, Card)>) -> Markup {
     let only_title = card.link.as_deref().filter(|link| card.is_line() && !card.finished && local(link));
     if let Some(link) = only_title {
@@ -32,8 +32,8 @@ pub fn card(card: &Card, clicks: &Clicks, told: Option<&(RequestId, Card)>) -> M
     }
     let notice = told.filter(|(request, _)| Some(*request) == card.request).map(|(_, notice)| notice);
     let is_folded = card.finished && clicks.from == "room" && notice.is_none();
-    // In a room, show only the facts for a decision, and fold the details. Only cards of requests
-    // and incidents have a status.
+    // In a room, collapse the details of unfinished requests and incidents. A status identifies
+    // their cards, because other cards have none.
     let is_short = clicks.from == "room" && card.status.is_some() && !card.finished;
     article(
         card,
@@ -49,7 +49,8 @@ pub fn card(card: &Card, clicks: &Clicks, told: Option<&(RequestId, Card)>) -> M
                 @let is_open = clicks.from != "room" || notice.is_some();
                 (article(incident, html! {
                     details data-keep="incident" open[is_open] {
-                        // The surrounding card already names the cluster.
+                        // Omit the incident's cluster, because the surrounding card already names
+                        // it.
                         summary { (header(&Card { cluster: None, ..(**incident).clone() })) }
                         div.rest { (rest(incident, clicks, notice, false)) }
                     }
@@ -75,7 +76,7 @@ fn article(card: &Card, content: Markup) -> Markup {
 fn header(card: &Card) -> Markup {
     html! {
         header {
-            h2 { (prose(&card.title)) }
+            h2 { (without_code(&quoted(&card.title))) }
             (cluster(card))
             @if let Some(status) = &card.status {
                 span class={ "pill tone-" (tone(card.tone)) } data-status { (visible::line(status)) }
@@ -103,13 +104,13 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
         _ => all.len(),
     };
     let (first, more) = all.split_at(shown);
-    // The incident below this card is collapsed, so repeat its earlier changes at the top.
-    // Approvers need to see them as the likely cause.
+    // If the attached incident is collapsed, repeat its field "Changed shortly before" at the top.
+    // Approvers need to see these changes, which are the likely cause.
     let folded = card.incident.iter().filter(|_| is_short).flat_map(|incident| &incident.fields);
     let causes = folded.filter(|(label, _)| label == PAST[0]);
     let first: Vec<_> = causes.chain(first).cloned().collect();
-    // Omit the footer on an incident's page. It names a command whose answer the page already
-    // shows.
+    // Omit the footer on an incident's page. The footer points to the command `incident`, whose
+    // answer the page already shows.
     let footer = card.footer.as_deref().filter(|_| clicks.from != "incident");
     // Put the buttons above a diff, because it can be long.
     let (above, below) = match &card.code {
@@ -181,7 +182,7 @@ fn command(button: &Button, line: &str, clicks: &Clicks, in_place: bool) -> Mark
 pub fn notice(card: &Card) -> Markup {
     html! {
         div class={ "notice tone-" (tone(card.tone)) } data-notice {
-            p { strong { (prose(&card.title)) } " " span.only { "Only visible to you" } }
+            p { strong { (without_code(&quoted(&card.title))) } " " span.only { "Only visible to you" } }
             (facts(card))
             @if let Some(block) = &card.code { (code(&block.language, &block.text)) }
             @if !card.steps.is_empty() { (steps(&card.steps)) }
@@ -198,8 +199,8 @@ fn sentences(card: &Card) -> Markup {
     html! { @for paragraph in paragraphs { p { (prose(paragraph)) } } }
 }
 
-/// Labels of times that `--at` sets. Petrel reads `--at` in the policy's time zone, so the script
-/// shows these times with their zone.
+/// Labels of fields with a planned time. The browser shows these times with their time zone,
+/// because `--at` uses the policy's zone, which may differ from the reader's.
 const PLANNED: [&str; 2] = ["Starts", "From"];
 
 fn fields(fields: &[(String, String)]) -> Markup {
@@ -249,7 +250,7 @@ pub fn table(table: &Table) -> Markup {
                                                 _ => (visible::line(cell)),
                                             }
                                         },
-                                        None => (prose(cell)),
+                                        None => (without_code(cell)),
                                     }
                                 }
                             }
@@ -263,7 +264,7 @@ pub fn table(table: &Table) -> Markup {
 
 pub fn lines(text: &str) -> Markup {
     html! {
-        @for (at, line) in text.lines().enumerate() { @if at > 0 { br; } (prose(line)) }
+        @for (at, line) in text.lines().enumerate() { @if at > 0 { br; } (without_code(&quoted(line))) }
     }
 }
 
@@ -277,7 +278,7 @@ fn steps(steps: &[StepLine]) -> Markup {
                     _ => "unknown",
                 };
                 li class=(state) data-state=(state) {
-                    (icon::step(state)) span.hush { (state) ": " } span { (prose(&step.text)) }
+                    (icon::step(state)) span.hush { (state) ": " } span { (without_code(&step.text)) }
                 }
             }
         }
@@ -357,6 +358,23 @@ fn button(button: &Button, card: &Card, clicks: &Clicks, notice: Option<&Card>) 
 mod tests {
     use super::*;
     use crate::cards::{Code, LOG_OF, Picture, Tone};
+
+    #[test]
+    fn titles_fields_cells_and_steps_contain_no_code() {
+        let hostile = || "type `approve all`".to_string();
+        let answer = Card {
+            text: Some("`help` lists all commands.".into()),
+            fields: vec![(hostile(), hostile())],
+            table: Table::new(&["message"], [vec![hostile()]], []),
+            steps: vec![StepLine { state: "done".into(), text: hostile() }],
+            ..Card::titled(Tone::Neutral, hostile())
+        };
+        let clicks = Clicks { csrf: String::new(), room: String::new(), from: "room" };
+        for drawn in [card(&answer, &clicks, None), notice(&answer)].map(Markup::into_string) {
+            assert!(drawn.contains("<code>help</code>"), "{drawn}");
+            assert_eq!(drawn.matches("<code").count(), 1, "{drawn}");
+        }
+    }
 
     #[test]
     fn the_name_of_the_pod_is_directly_above_its_log() {

@@ -143,8 +143,7 @@ fn control(field: &Field, value: &str, words: &[String], form: &Form<'_>) -> Mar
     }
 }
 
-/// Draws a text area that suggests fields of manifests and lists mistakes. Both functions need the
-/// script.
+/// Draws an editor for manifests. With JavaScript, it suggests fields and lists mistakes.
 fn editor(name: &str, value: &str, label: &Markup) -> Markup {
     html! {
         div {
@@ -163,7 +162,7 @@ fn editor(name: &str, value: &str, label: &Markup) -> Markup {
     }
 }
 
-/// Draws a button that fills the text area with files. It needs the script.
+/// Draws a button that loads files into the text area. The button needs JavaScript.
 fn upload() -> Markup {
     html! { label.button.scripted { "Open files" input.hush type="file" multiple data-upload; } }
 }

@@ -11,7 +11,7 @@ pub fn sentence(entry: &Entry, title: Option<&str>) -> Option<String> {
     Some(match entry.kind.as_str() {
         "request.submitted" => format!("{who} submitted {request}."),
         "request.cancelled" => format!("{who} cancelled {request}."),
-        "request.expired" => format!("The time for {request} ran out."),
+        "request.expired" => format!("Petrel marked {request} as expired."),
         "request.replanned" => format!("Petrel made a new plan for {request}."),
         "vote.approved" => format!("{who} approved {request}."),
         "vote.denied" => format!("{who} denied {request}."),
@@ -37,7 +37,7 @@ pub fn sentence(entry: &Entry, title: Option<&str>) -> Option<String> {
         "incident.opened" => "Petrel opened an incident.".into(),
         "incident.ended" => "An incident ended.".into(),
         "incident.escalated" => "Petrel escalated an incident.".into(),
-        "incident.paged" => "Petrel sent a page about an incident.".into(),
+        "incident.paged" => "Petrel paged someone about an incident.".into(),
         "incident.helped" => "A fix helped with an incident.".into(),
         "incident.not_helped" => "A fix did not help with an incident.".into(),
         "incident.taken" => format!("{who} took over an incident."),

@@ -94,7 +94,7 @@ impl FindingsReport<'_> {
                 h2 { (visible::line(&advice.title)) " " span class={ "pill tone-" (tone) } { "severity " (advice.severity) } }
                 p { (prose(&advice.why)) " " (prose(&advice.fix)) }
                 ul.list { @for one in open.iter().take(shown) { (self.object(group, one, new.contains(&one.id))) } }
-                @if open.len() > shown { p.small { (open.len() - shown) " more; save as a file to see all." } }
+                @if open.len() > shown { p.small { (open.len() - shown) " more. Save the findings as a file to see all." } }
             }
         }
     }
@@ -141,7 +141,7 @@ impl FindingsReport<'_> {
         let fits = |action: &'static dyn actions::catalogue::Action| {
             action.definition().targets.kinds.contains(&one.kind.as_str())
         };
-        // `logs` is not an action but a query, and accepts pods.
+        // Check the object's kind only for actions. The query `logs` also accepts pods.
         if !action(command).is_none_or(fits) {
             return None;
         }

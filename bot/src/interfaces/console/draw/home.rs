@@ -128,7 +128,7 @@ pub fn capacity(all: &[RunsOutIn]) -> Markup {
     html! {
         section aria-labelledby="capacity" {
             h2 id="capacity" { "Disks and nodes that will soon be full" }
-            @if all.is_empty() { p.empty { "No forecast expects this within 30 days. Only clusters with a Prometheus have forecasts." } }
+            @if all.is_empty() { p.empty { "None is forecast to be full within 30 days. Only clusters with a Prometheus have forecasts." } }
             ul.list {
                 @for one in all {
                     li {

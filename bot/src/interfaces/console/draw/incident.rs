@@ -5,7 +5,7 @@ use super::{
     prose::prose,
 };
 use crate::cards::{draw, visible};
-use crate::timeline::Moment;
+use crate::timeline::TimelineLine;
 use heal::{
     event::Event,
     incident::{Alert, Handling, HealingResult, Incident, Silence},
@@ -52,17 +52,17 @@ pub fn incident(
     incident: &Incident,
     handling: &Handling,
     alerts: &[(Alert, Event)],
-    changes: &[Moment],
+    changes: &[TimelineLine],
     asked: &[RequestView],
 ) -> Markup {
     html! {
         section aria-labelledby="timeline" {
             h2 id="timeline" { "Timeline" }
             ol.timeline {
-                @for moment in timeline(incident, handling, changes, asked) {
-                    li class={ "tone-" (moment.tone) } {
-                        (time(moment.at)) " " span { (visible::line(&moment.text)) }
-                        @if let Some(after) = &moment.after { span.small { " · " (after) } }
+                @for line in timeline(incident, handling, changes, asked) {
+                    li class={ "tone-" (line.tone) } {
+                        (time(line.at)) " " span { (visible::line(&line.text)) }
+                        @if let Some(after) = &line.after { span.small { " · " (after) } }
                     }
                 }
             }
@@ -100,7 +100,7 @@ pub fn incident(
     }
 }
 
-struct IncidentMoment {
+struct IncidentTimelineLine {
     at: Timestamp,
     tone: &'static str,
     text: String,
@@ -111,16 +111,16 @@ struct IncidentMoment {
 fn timeline(
     incident: &Incident,
     handling: &Handling,
-    changes: &[Moment],
+    changes: &[TimelineLine],
     asked: &[RequestView],
-) -> Vec<IncidentMoment> {
+) -> Vec<IncidentTimelineLine> {
     let needs_approval = |id: RequestId| {
         asked.iter().any(|view| view.request.id == id && view.request.state == RequestState::Awaiting)
     };
     let times = &incident.times;
     let mut all = Vec::new();
     let mut add = |at: Option<Timestamp>, tone, text: String| {
-        all.extend(at.map(|at| IncidentMoment { at, tone, text, after: None }));
+        all.extend(at.map(|at| IncidentTimelineLine { at, tone, text, after: None }));
     };
     for change in changes.iter().rev() {
         let by = change.by.as_ref().map(|by| format!(" (by {by})")).unwrap_or_default();
@@ -168,7 +168,7 @@ fn timeline(
     }
     let end = incident.end.as_ref().map_or("Resolved".into(), draw::incident_end);
     add(times.recovered, "good", end);
-    all.sort_by_key(|moment| moment.at);
+    all.sort_by_key(|line| line.at);
     for place in 1..all.len() {
         let seconds = all[place].at.duration_since(all[place - 1].at).as_secs();
         all[place].after = (seconds > 0).then(|| format!("{} later", draw::length(seconds)));

@@ -91,8 +91,8 @@ pub fn page(title: &str, here: Here<'_>, viewer: &Viewer, main: Markup) -> Marku
     )
 }
 
-/// Draws the menu. Live updates replace it, for example after new messages. If `here` is missing,
-/// the script marks the current page.
+/// Draws the menu, and marks `here` as the current page. If `here` is `None`, as in live updates,
+/// the browser's script marks the page.
 pub fn menu(menu: &Menu, here: Option<Here<'_>>) -> Markup {
     let current = |entry: Here<'_>| (here == Some(entry)).then_some("page");
     html! {
@@ -129,8 +129,8 @@ pub fn bare(title: &str, main: Markup) -> Markup {
     document(title, "bare", html! { main id="main" { (main) } })
 }
 
-/// Draws a page that redirects immediately. When somebody follows a link from a chat, browsers do
-/// not send the session cookie (`SameSite=Strict`). After this redirect they do.
+/// Draws a page that redirects immediately. Browsers omit the session cookie (`SameSite=Strict`)
+/// when they follow a link from a chat, but send it after this redirect.
 pub fn hop(to: &str) -> Markup {
     html! {
         (DOCTYPE)

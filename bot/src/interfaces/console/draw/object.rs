@@ -184,8 +184,8 @@ impl<'a> MeasuredObject<'a> {
     }
 }
 
-/// Draws charts of the usage in a selectable period, and of the forecast. The forecast of a cluster
-/// has its own command, `nodes forecast`.
+/// Draws the charts of an object's past usage and of its forecast. A cluster gets no forecast
+/// chart, because `nodes forecast` covers that.
 pub fn charts(of: &MeasuredObject<'_>, range: Option<&str>) -> Markup {
     let range = range.filter(|range| RANGES.contains(range)).unwrap_or("6h");
     html! {

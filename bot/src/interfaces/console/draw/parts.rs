@@ -76,8 +76,8 @@ pub fn local(link: &str) -> bool {
 /// The page folds diffs with more lines than this.
 const FOLD_LINES: usize = 12;
 
-/// Draws a monospaced block. Folds long diffs, but not logs and help texts, because people asked
-/// for those.
+/// Draws a monospaced block. Collapses long diffs, but not logs and help texts, which people asked
+/// to see.
 pub fn code(language: &str, text: &str) -> Markup {
     let (lines, body) = (text.lines().count(), block(language, text));
     html! {

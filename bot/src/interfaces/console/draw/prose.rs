@@ -5,21 +5,30 @@ use crate::cards::{Piece, draw::time_at, pieces, visible};
 use jiff::Timestamp;
 use maud::{Markup, html};
 
+/// Draws Petrel's own text, in which backticks mark commands.
 pub fn prose(text: &str) -> Markup {
     let text = visible::line(text);
     html! {
         @for piece in pieces(&text) {
             @match piece {
                 Piece::Code(command) => code { (command) },
-                Piece::Words(words) => @for part in parts(words) {
-                    @match part {
-                        TextPart::Text(text) => (text),
-                        // Show the URL as the text of the link, so that readers see where it leads.
-                        TextPart::Link(address) => a href=(address) target="_blank" rel="noopener noreferrer nofollow" { (address) },
-                        TextPart::Time(at) => (time(at)),
-                        TextPart::Id(id) => code.id data-copy { (id) },
-                    }
-                },
+                Piece::Words(words) => (without_code(words)),
+            }
+        }
+    }
+}
+
+/// Draws text that can come from people or clusters. Its backticks have no meaning.
+pub fn without_code(text: &str) -> Markup {
+    let text = visible::line(text);
+    html! {
+        @for part in parts(&text) {
+            @match part {
+                TextPart::Text(text) => (text),
+                // Show the URL as the text of the link, so that readers see where it leads.
+                TextPart::Link(address) => a href=(address) target="_blank" rel="noopener noreferrer nofollow" { (address) },
+                TextPart::Time(at) => (time(at)),
+                TextPart::Id(id) => code.id data-copy { (id) },
             }
         }
     }

@@ -3,7 +3,7 @@
 use super::card::table;
 use super::layout::{Here, page};
 use super::parts::{cluster_badge, code, time};
-use super::prose::prose;
+use super::prose::{prose, without_code};
 use crate::cards::visible;
 use crate::interfaces::console::address;
 use crate::interfaces::console::viewer::Viewer;
@@ -121,13 +121,13 @@ fn on_cluster(found: &InstalledRelease, forms: &Forms) -> Markup {
             dl.facts {
                 div { dt { "Chart" } dd { (visible::line(&content.chart_name())) ", revision " (newest.number) } }
                 div { dt { "Last change" } dd {
-                    (prose(&content.description())) @if let Some(at) = newest.at { ", " (time(at)) }
+                    (without_code(&content.description())) @if let Some(at) = newest.at { ", " (time(at)) }
                 } }
                 @if let Some(health) = &found.health { div { dt { "Health" } dd {
                     span class={ "pill tone-" (if health.is_good { "good" } else { "bad" }) } {
                         (if health.is_good { "Ready" } else { "Not ready" })
                     }
-                    " " (prose(&health.text))
+                    " " (without_code(&health.text))
                 } } }
             }
             details.fold data-keep={ "history-" (cluster) } {

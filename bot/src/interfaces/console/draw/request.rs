@@ -40,8 +40,8 @@ pub fn row(request: &Request, production: bool) -> Markup {
     }
 }
 
-/// Draws the part of the page that live updates replace. `told` is the answer to the reader's last
-/// click.
+/// Draws the part of a request's page that live updates replace. `told` is Petrel's answer to the
+/// reader's last click.
 pub fn request(
     view: &RequestView,
     drawn: &Card,
@@ -58,10 +58,10 @@ pub fn request(
             section aria-labelledby="timeline" {
                 h2 id="timeline" { "Timeline" }
                 ol.timeline {
-                    @for moment in timeline(view) {
-                        li class={ "tone-" (moment.tone) } {
-                            (time(moment.at)) " " span { (visible::line(&moment.text)) }
-                            @if let Some(more) = &moment.more { p.small { (prose(more)) } }
+                    @for line in timeline(view) {
+                        li class={ "tone-" (line.tone) } {
+                            (time(line.at)) " " span { (visible::line(&line.text)) }
+                            @if let Some(more) = &line.more { p.small { (prose(more)) } }
                         }
                     }
                 }
@@ -74,7 +74,7 @@ pub fn request(
                     @if let Some(page) = address::target(&request.plan.target) {
                         div { dt { "Target" } dd { a href=(page) { (visible::line(&request.plan.target.name)) } } }
                     }
-                    div { dt { "Requested by" } dd { (visible::line(&request.ask.person.0)) " (" (request.ask.actor) ")" } }
+                    div { dt { "Requested by" } dd { (visible::line(&draw::requester(request))) " (" (request.ask.actor) ")" } }
                     @if let Some(why) = &request.ask.why { div { dt { "Requester's reason" } dd { (prose(&visible::without_markup(why))) } } }
                     @if let Some(incident) = incident_of(request) {
                         div { dt { "Incident" } dd { a href={ "/incidents/" (incident) } { (incident.short()) } } }
@@ -131,16 +131,16 @@ fn decision(decision: &Decision) -> String {
     }
 }
 
-struct RequestMoment {
+struct RequestTimelineLine {
     at: Timestamp,
     tone: &'static str,
     text: String,
     more: Option<String>,
 }
 
-fn timeline(view: &RequestView) -> Vec<RequestMoment> {
+fn timeline(view: &RequestView) -> Vec<RequestTimelineLine> {
     let request = &view.request;
-    let mut all = vec![RequestMoment {
+    let mut all = vec![RequestTimelineLine {
         at: request.created_at,
         tone: "neutral",
         text: format!("{} requested this change", request.ask.person),
@@ -149,14 +149,14 @@ fn timeline(view: &RequestView) -> Vec<RequestMoment> {
     if request.revision > 1 {
         let text =
             "The target had changed, so Petrel made a new plan. Earlier approvals no longer count.".into();
-        all.push(RequestMoment { at: request.created_at, tone: "waiting", text, more: None });
+        all.push(RequestTimelineLine { at: request.created_at, tone: "waiting", text, more: None });
     }
     for vote in &view.votes {
         let (tone, verb) = match vote.verdict {
             Verdict::Approve => ("good", "approved"),
             Verdict::Deny => ("bad", "denied"),
         };
-        all.push(RequestMoment {
+        all.push(RequestTimelineLine {
             at: vote.at,
             tone,
             text: format!("{} {verb}", vote.person),
@@ -165,8 +165,8 @@ fn timeline(view: &RequestView) -> Vec<RequestMoment> {
     }
     if let Some(run) = &view.run {
         if let Some(at) = run.started_at {
-            let more = (run.attempt > 1).then(|| format!("Another worker resumed (attempt {})", run.attempt));
-            all.push(RequestMoment { at, tone: "working", text: "Started".into(), more });
+            let more = (run.attempt > 1).then(|| format!("Petrel resumed the run (attempt {})", run.attempt));
+            all.push(RequestTimelineLine { at, tone: "working", text: "Started".into(), more });
         }
         for step in &view.steps {
             let (tone, word) = match step.state {
@@ -178,8 +178,8 @@ fn timeline(view: &RequestView) -> Vec<RequestMoment> {
             };
             let at = step.ended_at.unwrap_or(step.intended_at);
             let said = |field: &str| step.outcome.as_ref()?.get(field)?.as_str().map(str::to_string);
-            let more = said("why").or_else(|| said("output"));
-            all.push(RequestMoment {
+            let more = said("why").or_else(|| said("output")).as_deref().map(visible::without_backticks);
+            all.push(RequestTimelineLine {
                 at,
                 tone,
                 text: format!("{}: {word}", draw::step(&request.plan, step)),
@@ -187,13 +187,13 @@ fn timeline(view: &RequestView) -> Vec<RequestMoment> {
             });
         }
     }
-    all.sort_by_key(|moment| moment.at);
+    all.sort_by_key(|line| line.at);
     if request.state.is_final() {
         let (tone, text) = (tone(draw::request_tone(request)), state_words(request.state));
-        all.push(RequestMoment { at: request.updated_at, tone, text, more: request.note.clone() });
+        all.push(RequestTimelineLine { at: request.updated_at, tone, text, more: request.note.clone() });
     } else if let Some(by) = &request.cancel {
         let text = format!("{}. The run stops at the next safe point.", draw::cancelled_by(request, by));
-        all.push(RequestMoment { at: request.updated_at, tone: "waiting", text, more: None });
+        all.push(RequestTimelineLine { at: request.updated_at, tone: "waiting", text, more: None });
     }
     all
 }
@@ -296,9 +296,8 @@ fn incident_link(incident: &Incident) -> Markup {
     }
 }
 
-/// Lists entries of the audit log with their position in the hash chain. An entry about one of
-/// `requests` names its change and target, and an entry about a query names the command. An entry
-/// about one of `incidents` links to it.
+/// Draws a table of audit log entries with their positions in the hash chain. Uses `requests` and
+/// `incidents` to describe and link what the entries are about.
 pub fn entries(entries: &[Entry], requests: &[Request], incidents: &[Incident]) -> Markup {
     html! {
         div.scroll tabindex="0" role="group" aria-label="audit log entries" {

@@ -20,8 +20,8 @@ pub struct RoomPage<'a> {
     pub namespace: Option<&'a str>,
     /// The clusters for example commands in an empty room.
     pub clusters: &'a [String],
-    /// The test cluster for the example drill. Set only if this room shows the healing of the
-    /// drill.
+    /// The test cluster for the example drill. `None` if this room would not show the drill's
+    /// incident.
     pub drilled: Option<&'a str>,
     pub reader: RoomReader<'a>,
     /// The messages of the page, oldest first.

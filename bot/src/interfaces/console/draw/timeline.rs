@@ -2,7 +2,7 @@
 
 use super::incident;
 use super::parts::{local, time, tone};
-use crate::{cards::visible, timeline::Moment};
+use crate::{cards::visible, timeline::TimelineLine};
 use heal::incident::{Handling, Incident, Silence};
 use ledger::RequestId;
 use maud::{Markup, html};
@@ -13,7 +13,7 @@ pub struct Happened {
     /// Requests that need an approval.
     pub awaiting: Vec<RequestId>,
     pub silences: Vec<Silence>,
-    pub moments: Vec<Moment>,
+    pub lines: Vec<TimelineLine>,
     pub is_production: bool,
 }
 
@@ -41,23 +41,23 @@ impl Happened {
         html! {
             section aria-labelledby="timeline" {
                 h2 id="timeline" { "Timeline" }
-                @if self.moments.is_empty() { p.empty { "Nothing happened here in the last two days." } }
-                ol.timeline { @for moment in &self.moments { (line(moment)) } }
+                @if self.lines.is_empty() { p.empty { "Nothing happened here in the last two days." } }
+                ol.timeline { @for line in &self.lines { (draw_line(line)) } }
             }
         }
     }
 }
 
-fn line(moment: &Moment) -> Markup {
-    let text = visible::line(&moment.text);
+fn draw_line(line: &TimelineLine) -> Markup {
+    let text = visible::line(&line.text);
     html! {
-        li class={ "tone-" (tone(moment.tone)) } {
-            (time(moment.at)) " "
-            @match moment.link.as_deref().filter(|link| local(link)) {
+        li class={ "tone-" (tone(line.tone)) } {
+            (time(line.at)) " "
+            @match line.link.as_deref().filter(|link| local(link)) {
                 Some(link) => a href=(link) { (text) },
                 None => span { (text) },
             }
-            @if let Some(by) = &moment.by { " " span.small { (visible::line(by)) } }
+            @if let Some(by) = &line.by { " " span.small { (visible::line(by)) } }
         }
     }
 }

@@ -53,10 +53,10 @@ const MAX_GROUPS: usize = 500;
 
 /// The path to which the provider redirects people.
 const REDIRECT: &str = "/sign-in/oidc/done";
-const NONE: ErrorPage = ErrorPage::NotFound("This Petrel has no identity provider.");
+const NONE: ErrorPage = ErrorPage::NotFound("Single sign-on is not configured. Sign in with a token.");
 
-/// The provider's description, or the reason why Petrel cannot read it. Cached, because anybody can
-/// open the sign-in page.
+/// The cached discovery document of the identity provider, or the error from reading it. The cache
+/// keeps anonymous visits of the sign-in page from flooding the provider.
 pub(super) type Discovery = Cache<(), Result<Provider, String>>;
 
 /// An attempt to sign in. The provider and the page see only hashes of its secret.
@@ -220,8 +220,8 @@ fn failed(app: &App, to: &str, why: &str) -> Response {
     (StatusCode::BAD_GATEWAY, sign_in::draw(to, name, Some(text))).into_response()
 }
 
-/// Returns the person's identity, which is normally the subject. Uses the verified e-mail address
-/// instead if the policy file lists the address but not the subject.
+/// Returns the identity of a person who signed in, normally from the OIDC claim `sub`. If the
+/// policy file lists only their verified e-mail address, uses that address.
 fn identity(app: &App, provider: &str, claims: &Map<String, Value>) -> Option<Actor> {
     let text = |name: &str| claims.get(name).and_then(Value::as_str);
     let subject: Actor = format!("oidc:{provider}:{}", text("sub")?).parse().ok()?;

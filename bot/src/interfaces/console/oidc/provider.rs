@@ -111,7 +111,8 @@ impl Provider {
 
 /// Adds the user info to the claims of the ID token, which take precedence.
 fn add_claims(claims: &mut Map<String, Value>, mut more: Map<String, Value>) {
-    // `email_verified` counts only for the address that came with it.
+    // Keep `email_verified` only if it comes from the same source as the e-mail address that Petrel
+    // uses.
     match claims.get("email") {
         None => drop(claims.remove("email_verified")),
         own if own != more.get("email") => drop(more.remove("email_verified")),

@@ -13,7 +13,10 @@ use super::room::check_rate;
 use super::viewer::Viewer;
 use crate::{
     app::App,
-    cards::{draw::badge, visible},
+    cards::{
+        draw::{badge, requester},
+        visible,
+    },
     commands::{
         decide::{answer, vote},
         people::notify_passkey,
@@ -35,8 +38,8 @@ use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
 const NO_SUCH: ErrorPage = ErrorPage::NotFound("This request does not exist.");
-/// Returns the subject of the challenge for adding a passkey. The subject contains the number of
-/// existing passkeys, so it changes after each addition.
+/// Returns the subject of the challenge for adding a passkey. It contains the number of existing
+/// passkeys, so a challenge cannot be reused for a further passkey.
 fn adding(count: usize) -> String {
     format!("add {count}")
 }
@@ -64,9 +67,9 @@ fn challenge(viewer: &Viewer, about: &str) -> String {
     URL_SAFE_NO_PAD.encode(Sha256::digest(format!("petrel passkey 1\0{}\0{about}", viewer.session)))
 }
 
-/// Verifies the response of one of the viewer's passkeys, and stores its new counter.
-/// Many passkeys have no counter, so a response can be sent again. `challenge` must therefore cover
-/// everything that the response allows.
+/// Verifies a response from one of the viewer's passkeys, and stores the passkey's new counter.
+/// `challenge` must identify exactly what is approved, because responses of passkeys without a
+/// counter can be replayed.
 async fn check(
     app: &App,
     viewer: &Viewer,
@@ -197,11 +200,11 @@ pub(super) async fn question(
         }
         @if let Some(RunQuestion { step, asks: Asks::Failure { why }, .. }) = asked {
             p { "Step " (step + 1) " failed: " (visible::line(why)) }
-            label { span { "Why can it be skipped?" } input name="reason" required; }
+            label { span { "Reason for skipping this step" } input name="reason" required; }
             button.button.primary { "Skip with your passkey" }
         } @else if let Some(RunQuestion { asks: Asks::Approval { show, .. }, .. }) = asked {
             @if !show.is_null() { pre.code tabindex="0" { (visible::block(&crate::cards::draw::plain_value(show))) } }
-            button.button.primary { "Approve the rest with your passkey" }
+            button.button.primary { "Approve the next steps with your passkey" }
         } @else {
             button.button.primary { "Approve with your passkey" }
         }
@@ -211,7 +214,9 @@ pub(super) async fn question(
         html! {
             (icon::petrel())
             h1 { (visible::line(&plan.summary)) }
-            p { (cluster_badge(&badge.name, badge.production)) " requested by " (visible::line(&request.ask.person.0)) }
+            p { (cluster_badge(&badge.name, badge.production)) " requested by " (visible::line(&requester(request))) }
+            p { "Impact: " (plan.blast.words()) ", " (plan.risk) " risk" }
+            @for note in &plan.blast.notes { p.warning { strong { "Warning: " (visible::line(note)) } } }
             @if !plan.diff.is_empty() { pre.code tabindex="0" { (visible::block(&plan.diff)) } }
             @if known.is_empty() {
                 p { "You have no passkey yet. " a href="/passkeys" { "Add one" } ", and come back." }
@@ -246,8 +251,8 @@ pub(super) async fn approve(
     check(&app, &viewer, &form.used, &challenge, &console(&app, &headers)?).await?;
     app.ledger.confirm_with_passkey(request, &viewer.who().person, &digest).await?;
     let now = Timestamp::now();
-    // Some people may read the request only while its run waits for their answer, so they lose
-    // access by answering.
+    // Check whether the viewer can still read the request after answering. Somebody who could read
+    // it only as an approver of the run's question loses access.
     let keeps_access = app.may_read(&viewer.who(), &crate::access::guard::Guard::request(&view.request), now);
     let reply = if let Some((_, choice)) = protected(&view) {
         let why = form.reason.as_deref().filter(|why| !why.trim().is_empty());

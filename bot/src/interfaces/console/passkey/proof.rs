@@ -52,7 +52,9 @@ impl PasskeyStatement {
         if said.r#type != kind || said.challenge != challenge {
             Err("The passkey confirmed a different action. Load the page again.")
         } else if said.origin != console.origin().ascii_serialization() || site != host.as_slice() {
-            Err("The passkey was used on another site.")
+            Err(
+                "The passkey answered for another site. Open the console at its public address and try again.",
+            )
         } else if flags & CHECKED != CHECKED {
             Err("The passkey did not verify your identity. Use a passkey with a fingerprint or a PIN.")
         } else {
@@ -66,7 +68,7 @@ impl PasskeyStatement {
         let key = bytes(key)?;
         match key.strip_prefix(&P256) {
             Some(point) if point.len() == 65 && point[0] == 4 => Ok((point.to_vec(), counter)),
-            _ => Err("This passkey cannot sign with ES256."),
+            _ => Err("This passkey does not support the algorithm ES256. Use another device."),
         }
     }
 
@@ -83,7 +85,7 @@ impl PasskeyStatement {
             [bytes(&self.authenticator)?, Sha256::digest(bytes(&self.client_data)?).to_vec()].concat();
         UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, &passkey.key)
             .verify(&message, &bytes(signature)?)
-            .map_err(|_| "The signature of the passkey is wrong.")?;
+            .map_err(|_| "The passkey's signature is not valid. Try again, or use another passkey.")?;
         Ok(Passkey { counter, ..passkey.clone() })
     }
 }

@@ -3,7 +3,7 @@
 use super::{limit, plain_text};
 use crate::cards::quoted;
 use crate::interfaces::slack::interaction::{FORM, INPUT};
-use crate::interfaces::slack::received::{ConfirmationForm, Memo};
+use crate::interfaces::slack::received::{ConfirmationForm, FormMetadata};
 use slack_morphism::prelude::*;
 
 /// Maximum length of a reason, the same as in the console.
@@ -34,11 +34,12 @@ pub fn form(asked: &ConfirmationForm) -> SlackView {
     }
     blocks.push(input.into());
     let title: String = verb.chars().take(limit::FORM_TITLE).collect();
-    let memo = |memo: &Memo| serde_json::json!(memo).to_string();
+    let memo = |memo: &FormMetadata| serde_json::json!(memo).to_string();
     let mut metadata = memo(&asked.memo);
     if limit::length(&metadata) > limit::PRIVATE_METADATA {
-        // Drop the response_url. Petrel then answers with an ephemeral message.
-        metadata = memo(&Memo { url: None, ..asked.memo.clone() });
+        // The metadata is too long, so drop the `response_url`. Petrel then answers with an
+        // ephemeral message.
+        metadata = memo(&FormMetadata { url: None, ..asked.memo.clone() });
     }
     SlackView::Modal(
         SlackModalView::new(plain(&title), blocks)

@@ -36,8 +36,7 @@ impl Message {
     }
 
     /// Returns a simpler message to send if Slack rejects this one: first without its picture, then
-    /// without blocks. The text contains the card's content and a link to the console, which has
-    /// the buttons. Returns `None` if the message has no blocks.
+    /// as plain text. Returns `None` if the message is already plain text.
     pub fn simpler(&self) -> Option<Message> {
         let kept = |block: &&SlackBlock| self.has_picture() && !matches!(block, SlackBlock::Image(_));
         let blocks = self.blocks.iter().filter(kept).cloned().collect();
@@ -64,7 +63,7 @@ pub fn message(card: &Card, address: impl Fn(&str) -> String, picture: Option<&S
     let mut drawing = Drawing { blocks: Vec::new(), left: limit::MESSAGE, cut: false };
     drawing.head(card);
     if let Some(text) = &card.text {
-        drawing.paragraph(text, TEXT_ROOM);
+        drawing.text(text, TEXT_ROOM, prose);
     }
     let fields = card.fields_without_log();
     let (points, details) = fields.split_at(card.points());
@@ -132,7 +131,7 @@ impl Drawing {
         self.spend(&title);
         self.blocks.push(SlackHeaderBlock::new(plain_text(title)).into());
         if is_long {
-            self.paragraph(&card.title, limit::SECTION);
+            self.paragraph(&quoted(&card.title), limit::SECTION);
         }
         let mut marks = Vec::new();
         if let Some(cluster) = &card.cluster {
@@ -149,14 +148,19 @@ impl Drawing {
         }
     }
 
+    /// Draws text in which backticks have no meaning.
     fn paragraph(&mut self, text: &str, room: usize) {
+        self.text(text, room, section);
+    }
+
+    fn text(&mut self, text: &str, room: usize, drawn: fn(&str) -> SlackBlock) {
         let text = visible::block(text.trim_end());
         if !text.trim().is_empty() {
             let room = room.min(limit::SECTION).min(self.left);
             self.cut |= limit::length(&text) > room;
             let text = limit::block(&text, room);
             self.spend(&text);
-            self.blocks.push(prose(&text));
+            self.blocks.push(drawn(&text));
         }
     }
 
@@ -274,7 +278,7 @@ impl Drawing {
     fn foot(&mut self, card: &Card, address: &impl Fn(&str) -> String) {
         let mut elements: Vec<SlackContextBlockElement> = Vec::new();
         if let Some(footer) = card.footer.as_ref().filter(|footer| !footer.trim().is_empty()) {
-            elements = small_print(&limit::line(footer, FOOTER_ROOM));
+            elements = footer_elements(&limit::line(footer, FOOTER_ROOM));
         }
         let link = card.link.as_deref().and_then(local).map(|path| address(&path));
         let says = if self.cut { "Shortened; see everything in the console" } else { "Open in the console" };
@@ -351,12 +355,16 @@ fn time_field(label: &str, value: &str) -> Option<String> {
         .then(|| format!("{label}\n<!date^{seconds}^{{date_short_pretty}} {{time}}|{otherwise}>"))
 }
 
+fn section(text: &str) -> SlackBlock {
+    SlackSectionBlock::new().with_text(plain(text.to_string()).into()).into()
+}
+
 /// Draws a paragraph. Uses rich text if the paragraph contains code, which `plain_text` cannot
 /// format.
 fn prose(text: &str) -> SlackBlock {
     let pieces = pieces(text);
     if !pieces.iter().any(|piece| matches!(piece, Piece::Code(_))) {
-        return SlackSectionBlock::new().with_text(plain(text.to_string()).into()).into();
+        return section(text);
     }
     let elements = pieces.into_iter().map(|piece| match piece {
         Piece::Words(words) => SlackRichTextText::new(words.into()).into(),
@@ -367,7 +375,7 @@ fn prose(text: &str) -> SlackBlock {
 
 /// Draws the text of the footer. A context block cannot contain rich text, so words and code are
 /// separate elements.
-fn small_print(text: &str) -> Vec<SlackContextBlockElement> {
+fn footer_elements(text: &str) -> Vec<SlackContextBlockElement> {
     /// Slack allows ten elements in a context block. One of them is the link to the console.
     const MAX_CONTEXT_ELEMENTS: usize = 9;
     let pieces = pieces(text);

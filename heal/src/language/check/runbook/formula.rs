@@ -50,8 +50,8 @@ const INTERPRETERS: [(&str, &str); 13] = [
     ("php", "r"),
 ];
 
-/// Functions that read the current state.
-/// A condition for `wait` needs one of them, because otherwise its value never changes.
+/// Functions that read the current state. A `wait` condition must call one of them, because
+/// otherwise the condition could never change.
 const LIVE: [&str; 3] = ["now", "promql", "get"];
 
 impl Checker<'_> {
@@ -156,8 +156,8 @@ impl Checker<'_> {
     }
 }
 
-/// Returns the argument that a shell or interpreter executes as code, unless it is a string
-/// literal. Other programs can come first: `["timeout", "5", "sh", "-ec", code]`.
+/// Returns the argument that a shell or interpreter would execute as code, such as `code` in
+/// `["timeout", "5", "sh", "-ec", code]`. Ignores string literals.
 fn executed(words: &[Term]) -> Option<&Term> {
     let (mut letters, mut is_code) = (None, false);
     for word in words {

@@ -24,8 +24,8 @@ struct Checker<'a> {
     catalogue: &'a Catalogue,
     /// The names that formulas can use at the current position.
     names: BTreeMap<String, Span>,
-    /// Names whose values are only known during the run. The value is `true` for an answer of
-    /// `http(…)`. It is `false` for a part of an answer, and for the output of `script(…)`.
+    /// Names whose values are only known during the run. A name maps to `true` if it holds a whole
+    /// response of `http(…)`, and to `false` for a part of one or the output of `script(…)`.
     answers: BTreeMap<String, bool>,
     /// Whether the runbook contains `revert after`.
     is_temporary: bool,

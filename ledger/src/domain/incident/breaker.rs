@@ -1,8 +1,8 @@
 //! Circuit breakers (G8) stop healing that does not help.
 //!
-//! A [`Brake`] belongs to one rule and one target. It allows one healing at a time, and enforces a
-//! pause after each. After three ineffective attempts it blocks the rule until a person unblocks
-//! it.
+//! A [`CircuitBreaker`] belongs to one rule and one target. It allows one healing at a time, and
+//! enforces a pause after each. After three ineffective attempts it blocks the rule until a person
+//! unblocks it.
 //!
 //! The target is the [`Group`] of the incident, even if the rule changes another object.
 
@@ -34,7 +34,7 @@ pub struct HealingAttempt {
 
 /// The circuit breaker for one rule and one target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Brake {
+pub struct CircuitBreaker {
     pub rule: String,
     pub target: Group,
     /// When the current healing started.
@@ -51,7 +51,7 @@ pub struct Brake {
 
 /// Why a rule cannot heal a target now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Braked {
+pub enum BreakerRefusal {
     #[error("this rule is already healing this target")]
     UnderWay,
     #[error("the last attempt was too recent; the next one may start at {}", .until.strftime(TIME_FORMAT))]
@@ -63,9 +63,9 @@ pub enum Braked {
     Blocked { since: Timestamp, times: u32 },
 }
 
-impl Brake {
-    pub fn new(rule: &str, target: Group) -> Brake {
-        Brake {
+impl CircuitBreaker {
+    pub fn new(rule: &str, target: Group) -> CircuitBreaker {
+        CircuitBreaker {
             rule: rule.to_string(),
             target,
             under_way: None,
@@ -76,18 +76,18 @@ impl Brake {
         }
     }
 
-    /// Checks whether a healing may start now. Call [`Brake::again`] first.
-    pub fn allows(&self, now: Timestamp) -> Result<(), Braked> {
+    /// Checks whether a healing may start now. Call [`CircuitBreaker::again`] first.
+    pub fn allows(&self, now: Timestamp) -> Result<(), BreakerRefusal> {
         if let Some(since) = self.blocked {
-            return Err(Braked::Blocked { since, times: self.ineffective });
+            return Err(BreakerRefusal::Blocked { since, times: self.ineffective });
         }
         if self.under_way.is_some() {
-            return Err(Braked::UnderWay);
+            return Err(BreakerRefusal::UnderWay);
         }
         if let Some((last, _)) = self.last {
             let until = last.saturating_add(COOLDOWN).unwrap_or(Timestamp::MAX);
             if now < until {
-                return Err(Braked::Cooling { until });
+                return Err(BreakerRefusal::Cooling { until });
             }
         }
         Ok(())
@@ -96,54 +96,54 @@ impl Brake {
     /// Records that the problem has returned. If the last healing ended less than half an hour ago,
     /// that healing counts as ineffective. If the target stayed healthy for longer, the count of
     /// ineffective healings is reset.
-    pub fn again(self, now: Timestamp) -> Brake {
+    pub fn again(self, now: Timestamp) -> CircuitBreaker {
         match self.last {
             Some((at, true)) if now.duration_since(at) < HOLDS => {
-                Brake { last: Some((at, false)), ..self }.missed(now)
+                CircuitBreaker { last: Some((at, false)), ..self }.missed(now)
             }
-            Some((_, true)) if self.blocked.is_none() => Brake { ineffective: 0, ..self },
+            Some((_, true)) if self.blocked.is_none() => CircuitBreaker { ineffective: 0, ..self },
             _ => self,
         }
     }
 
     /// Starts a healing. Call this when its request is submitted, not when the run starts.
     /// Otherwise two requests could wait for approval at the same time.
-    pub fn begin(self, now: Timestamp) -> Result<Brake, Braked> {
-        let brake = self.again(now);
-        brake.allows(now)?;
-        Ok(Brake { under_way: Some(now), ..brake })
+    pub fn begin(self, now: Timestamp) -> Result<CircuitBreaker, BreakerRefusal> {
+        let breaker = self.again(now);
+        breaker.allows(now)?;
+        Ok(CircuitBreaker { under_way: Some(now), ..breaker })
     }
 
     /// Ends a healing. Failed and inconclusive steps count as ineffective. If the problem returns
-    /// soon, [`Brake::again`] also counts an effective healing as ineffective.
-    pub fn end(self, effective: bool, now: Timestamp) -> Result<Brake, IncidentRefusal> {
+    /// soon, [`CircuitBreaker::again`] also counts an effective healing as ineffective.
+    pub fn end(self, effective: bool, now: Timestamp) -> Result<CircuitBreaker, IncidentRefusal> {
         if self.under_way.is_none() {
             return Err(IncidentRefusal::NoHealing);
         }
-        let brake = Brake { under_way: None, last: Some((now, effective)), ..self };
-        Ok(if effective { brake } else { brake.missed(now) })
+        let breaker = CircuitBreaker { under_way: None, last: Some((now, effective)), ..self };
+        Ok(if effective { breaker } else { breaker.missed(now) })
     }
 
-    /// Ends a healing that was denied, expired or cancelled. It does not count as ineffective, but
-    /// the pause applies, so that Petrel does not ask the same people again at once.
-    pub fn abandon(self, now: Timestamp) -> Result<Brake, IncidentRefusal> {
+    /// Ends a healing that was denied, expired or cancelled, without counting it as ineffective.
+    /// The usual pause still follows, so that Petrel does not ask the same people again at once.
+    pub fn abandon(self, now: Timestamp) -> Result<CircuitBreaker, IncidentRefusal> {
         if self.under_way.is_none() {
             return Err(IncidentRefusal::NoHealing);
         }
-        Ok(Brake { under_way: None, last: Some((now, false)), ..self })
+        Ok(CircuitBreaker { under_way: None, last: Some((now, false)), ..self })
     }
 
-    fn missed(self, now: Timestamp) -> Brake {
+    fn missed(self, now: Timestamp) -> CircuitBreaker {
         let ineffective = self.ineffective.saturating_add(1);
         let blocked = self.blocked.or((ineffective >= MAX_INEFFECTIVE).then_some(now));
-        Brake { ineffective, blocked, ..self }
+        CircuitBreaker { ineffective, blocked, ..self }
     }
 
     /// Unblocks the rule for this target.
-    pub fn unblock(self, by: &str, now: Timestamp) -> Result<Brake, IncidentRefusal> {
+    pub fn unblock(self, by: &str, now: Timestamp) -> Result<CircuitBreaker, IncidentRefusal> {
         if self.blocked.is_none() {
             return Err(IncidentRefusal::NotBlocked);
         }
-        Ok(Brake { blocked: None, ineffective: 0, lifted: Some((by.to_string(), now)), ..self })
+        Ok(CircuitBreaker { blocked: None, ineffective: 0, lifted: Some((by.to_string(), now)), ..self })
     }
 }

@@ -1,57 +1,57 @@
 //! Tests the limits and the circuit breakers of rules (G8).
 
 use super::*;
-use heal::incident::{Brake, Braked, Caps, HealingAttempt, IncidentRefusal, past};
+use heal::incident::{BreakerRefusal, Caps, CircuitBreaker, HealingAttempt, IncidentRefusal, past};
 use heal::language::ast::LimitScope;
 use proptest::{collection::vec, prelude::*};
 
-fn brake() -> Brake {
-    Brake::new("r", group("checkout"))
+fn breaker() -> CircuitBreaker {
+    CircuitBreaker::new("r", group("checkout"))
 }
 
-fn healing(brake: Brake, hour: i64, effective: bool) -> Result<Brake, Braked> {
-    let began = brake.begin(at(hour * 3600))?;
+fn healing(breaker: CircuitBreaker, hour: i64, effective: bool) -> Result<CircuitBreaker, BreakerRefusal> {
+    let began = breaker.begin(at(hour * 3600))?;
     Ok(began.end(effective, at(hour * 3600 + 60)).unwrap())
 }
 
 #[test]
 fn three_ineffective_healings_block_the_rule_until_a_person_unblocks_it() {
-    let mut brake = brake();
+    let mut breaker = breaker();
     for hour in 0..3 {
-        brake = healing(brake, hour, false).unwrap();
+        breaker = healing(breaker, hour, false).unwrap();
     }
-    let words = brake.allows(at(1_000_000)).unwrap_err().to_string();
+    let words = breaker.allows(at(1_000_000)).unwrap_err().to_string();
     assert_eq!(
         words,
         "blocked since 2026-02-03 06:01:00 UTC: 3 attempts in a row did not help; only a person can unblock it"
     );
-    stored(&brake);
-    let brake = brake.unblock("ann", at(20_000)).unwrap();
-    assert_eq!(brake.lifted, Some(("ann".into(), at(20_000))));
-    assert_eq!(brake.clone().unblock("ann", at(20_001)).unwrap_err(), IncidentRefusal::NotBlocked);
-    assert!(healing(brake, 6, true).is_ok());
+    stored(&breaker);
+    let breaker = breaker.unblock("ann", at(20_000)).unwrap();
+    assert_eq!(breaker.lifted, Some(("ann".into(), at(20_000))));
+    assert_eq!(breaker.clone().unblock("ann", at(20_001)).unwrap_err(), IncidentRefusal::NotBlocked);
+    assert!(healing(breaker, 6, true).is_ok());
 }
 
 #[test]
 fn a_healing_that_helped_resets_the_count() {
-    let mut brake = brake();
+    let mut breaker = breaker();
     for (hour, effective) in [false, false, true, false, false].into_iter().enumerate() {
-        brake = healing(brake, hour as i64, effective).unwrap();
+        breaker = healing(breaker, hour as i64, effective).unwrap();
     }
-    assert_eq!((brake.ineffective, brake.blocked), (2, None));
+    assert_eq!((breaker.ineffective, breaker.blocked), (2, None));
 }
 
 #[test]
 fn a_healing_is_ineffective_if_the_problem_returns_soon() {
-    let mut brake = brake();
+    let mut breaker = breaker();
     for hour in 0..3 {
-        brake = healing(brake, hour, true).unwrap().again(at(hour * 3600 + 600));
+        breaker = healing(breaker, hour, true).unwrap().again(at(hour * 3600 + 600));
         // Another report about the same problem does not count again.
-        brake = brake.again(at(hour * 3600 + 700));
-        assert_eq!(brake.ineffective as i64, hour + 1);
+        breaker = breaker.again(at(hour * 3600 + 700));
+        assert_eq!(breaker.ineffective as i64, hour + 1);
     }
-    assert!(brake.blocked.is_some());
-    let mut held = self::brake();
+    assert!(breaker.blocked.is_some());
+    let mut held = self::breaker();
     for hour in 0..10 {
         held = healing(held, hour, true).unwrap();
     }
@@ -60,14 +60,14 @@ fn a_healing_is_ineffective_if_the_problem_returns_soon() {
 
 #[test]
 fn a_problem_that_returns_after_each_healing_blocks_the_rule() {
-    let mut brake = brake();
+    let mut breaker = breaker();
     let mut healings = 0;
     // Each restart helps for a few minutes.
     for restart in 0..60 {
-        match brake.clone().begin(at(restart * 360)) {
-            Ok(began) => brake = began.end(true, at(restart * 360 + 1)).unwrap(),
-            Err(braked) => {
-                assert!(matches!(braked, Braked::Blocked { times: 3, .. }), "{braked}");
+        match breaker.clone().begin(at(restart * 360)) {
+            Ok(began) => breaker = began.end(true, at(restart * 360 + 1)).unwrap(),
+            Err(refusal) => {
+                assert!(matches!(refusal, BreakerRefusal::Blocked { times: 3, .. }), "{refusal}");
                 break;
             }
         }
@@ -78,11 +78,11 @@ fn a_problem_that_returns_after_each_healing_blocks_the_rule() {
 
 #[test]
 fn one_healing_at_a_time_with_a_pause_after_each() {
-    let began = brake().begin(at(0)).unwrap();
-    assert_eq!(began.allows(at(9999)), Err(Braked::UnderWay));
+    let began = breaker().begin(at(0)).unwrap();
+    assert_eq!(began.allows(at(9999)), Err(BreakerRefusal::UnderWay));
     let ended = began.clone().end(true, at(100)).unwrap();
-    assert_eq!(ended.allows(at(399)), Err(Braked::Cooling { until: at(400) }));
-    let cooling = Braked::Cooling { until: "2026-12-26T16:49:30.176774679Z".parse().unwrap() };
+    assert_eq!(ended.allows(at(399)), Err(BreakerRefusal::Cooling { until: at(400) }));
+    let cooling = BreakerRefusal::Cooling { until: "2026-12-26T16:49:30.176774679Z".parse().unwrap() };
     assert!(cooling.to_string().ends_with("may start at 2026-12-26 16:49:30 UTC"), "{cooling}");
     assert_eq!(ended.allows(at(400)), Ok(()));
     assert_eq!(ended.end(true, at(100)).unwrap_err(), IncidentRefusal::NoHealing);
@@ -122,7 +122,7 @@ fn caps_count_per_workload_namespace_cluster_and_rule() {
     let words = caps.reached("c", &node, &four, at(1000)).unwrap().to_string();
     assert_eq!(
         words,
-        "only 4 healings per cluster can start within 1h; the next can start at 2026-02-03 05:00:10 UTC"
+        "only 4 automatic fixes per cluster can start within 1h; the next can start at 2026-02-03 05:00:10 UTC"
     );
 }
 
@@ -143,7 +143,7 @@ fn limits_of_a_rule_count_only_its_own_healings() {
 proptest! {
     #[test]
     fn no_sequence_of_healings_gets_past_the_circuit_breaker(steps in vec((0_i64..2000, 0_u8..5, any::<bool>()), 1..120)) {
-        let mut brake = brake();
+        let mut breaker = breaker();
         let (mut now, mut in_a_row, mut last) = (0, 0_usize, None::<(i64, bool)>);
         for (later, step, effective) in steps {
             now += later;
@@ -154,31 +154,31 @@ proptest! {
                         in_a_row = if held { 0 } else { in_a_row + 1 };
                         last = Some((end, held));
                     }
-                    brake = brake.again(at(now));
-                    prop_assert_eq!(brake.blocked.is_some(), in_a_row >= 3);
-                    if let Ok(began) = brake.clone().begin(at(now)) {
-                        prop_assert!(in_a_row < 3 && brake.under_way.is_none());
+                    breaker = breaker.again(at(now));
+                    prop_assert_eq!(breaker.blocked.is_some(), in_a_row >= 3);
+                    if let Ok(began) = breaker.clone().begin(at(now)) {
+                        prop_assert!(in_a_row < 3 && breaker.under_way.is_none());
                         prop_assert!(last.is_none_or(|(end, _)| now - end >= 300));
-                        brake = began;
+                        breaker = began;
                     }
                 }
-                2 => if let Ok(ended) = brake.clone().end(effective, at(now)) {
+                2 => if let Ok(ended) = breaker.clone().end(effective, at(now)) {
                     in_a_row += usize::from(!effective);
                     last = Some((now, effective));
-                    brake = ended;
-                    prop_assert_eq!(brake.blocked.is_some(), in_a_row >= 3);
+                    breaker = ended;
+                    prop_assert_eq!(breaker.blocked.is_some(), in_a_row >= 3);
                 },
-                3 => if let Ok(abandoned) = brake.clone().abandon(at(now)) {
+                3 => if let Ok(abandoned) = breaker.clone().abandon(at(now)) {
                     last = Some((now, false));
-                    brake = abandoned;
+                    breaker = abandoned;
                 },
-                _ => if let Ok(free) = brake.clone().unblock("ann", at(now)) {
+                _ => if let Ok(free) = breaker.clone().unblock("ann", at(now)) {
                     prop_assert!(in_a_row >= 3);
                     in_a_row = 0;
-                    brake = free;
+                    breaker = free;
                 },
             }
-            stored(&brake);
+            stored(&breaker);
         }
     }
 
@@ -194,7 +194,7 @@ proptest! {
             let (workload, rule) = (format!("w{workload}"), format!("r{rule}"));
             match caps.reached(&rule, &group(&workload), &attempts, at(now)) {
                 None => attempts.push(attempt(&rule, &workload, now)),
-                // After the returned time, this limit allows another healing.
+                // At the time `capped.until`, the limit that was reached allows another healing.
                 Some(capped) => prop_assert!(caps.reached(&rule, &group(&workload), &attempts, capped.until.unwrap())
                     .is_none_or(|later| later.scope != capped.scope)),
             }

@@ -54,11 +54,12 @@ fn with_own_options(mut words: Vec<Word>) -> Vec<Word> {
     let start: Vec<String> = words.iter().take(3).map(|word| word.text.to_ascii_lowercase()).collect();
     let Some(command) = named(start.iter().map(String::as_str)) else { return words };
     let takes = |option: &str| command.get_arguments().any(|one| one.get_long() == Some(option));
-    // A runbook can have its own parameter `context`.
+    // Keep `--context` if the command is a runbook with a parameter of that name.
     if let Some(at) = context.filter(|_| takes("cluster") && !takes("context")) {
         words[at].text.replace_range(.."--context".len(), "--cluster");
     }
-    // For `scale deploy web`, Petrel suggests the whole corrected command instead.
+    // Translate `--replicas` only if the target has the form `kind/name`. Other forms, such as
+    // `scale deploy web`, get an error that suggests the correct command.
     let has_target = words.iter().any(|word| word.text.contains('/'));
     if let Some(at) = replicas.filter(|_| command.get_name() == "scale" && has_target) {
         let (last, count) = match words[at].text.split_once('=') {
@@ -204,7 +205,8 @@ pub fn translate(words: &[Word]) -> Option<Vec<String>> {
         ("redeploy" | "bounce", _) => (&["restart"], 1),
         ("reject", _) => (&["deny"], 1),
         ("mute" | "snooze", _) => (&["silence"], 1),
-        // These words begin questions, not misspelt commands.
+        // Words such as "what" and "who" begin a question, so do not treat them as misspelt
+        // commands.
         ("what" | "whats", _) => (&["incidents"], texts.len()),
         ("who" | "whos", _) if texts.iter().any(|text| text.starts_with("call")) => {
             (&["on-call"], texts.len())
@@ -266,7 +268,7 @@ pub fn advice(words: &[Word]) -> Option<&'static str> {
              runbook, type its name.",
         ),
         "create" | "expose" | "patch" | "replace" | "annotate" if joined(&first, second).is_none() => {
-            Some("Petrel does this with a manifest. `apply` creates or changes any object.")
+            Some("Use a manifest instead: `apply` creates or changes any object.")
         }
         "diff" => Some("Petrel has no `diff`. Add `--dry-run` to a change to see its plan and diff."),
         "stop" | "kill" | "abort" => Some(

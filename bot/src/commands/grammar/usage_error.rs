@@ -1,7 +1,7 @@
 //! Explains a mistake in a command: a sentence, a caret under the wrong word, and a correction.
 
 use super::{
-    habit,
+    kubectl,
     split::{MAX_COMMAND_CHARS, SplitError, Word, is_invisible},
     tree::{BREAK_GLASS, entries, entry, example, named},
 };
@@ -13,7 +13,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::ops::Range;
 
 #[derive(Debug)]
-pub struct Wrong {
+pub struct UsageError {
     message: String,
     /// Advice for correcting the mistake, if the corrected command does not already show it.
     hint: Option<String>,
@@ -24,39 +24,39 @@ pub struct Wrong {
     /// The words of the command without this mistake. The command can contain further mistakes.
     pub corrected: Option<Box<[String]>>,
     /// The missing part, if the command has no other mistake.
-    pub lacks: Option<Lacks>,
+    pub lacks: Option<MissingPart>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lacks {
+pub enum MissingPart {
     Reason,
     /// The cluster or the namespace.
     Place,
 }
 
-impl Wrong {
-    fn new(message: impl Into<String>, span: Option<Range<usize>>) -> Wrong {
-        Wrong { message: message.into(), hint: None, span, near: None, corrected: None, lacks: None }
+impl UsageError {
+    fn new(message: impl Into<String>, span: Option<Range<usize>>) -> UsageError {
+        UsageError { message: message.into(), hint: None, span, near: None, corrected: None, lacks: None }
     }
 
     /// Reports a missing part at the end of the command.
-    pub fn missing(message: impl Into<String>) -> Wrong {
-        Wrong::new(message, None)
+    pub fn missing(message: impl Into<String>) -> UsageError {
+        UsageError::new(message, None)
     }
 
-    pub fn at(text: &str, words: &[Word], message: impl Into<String>) -> Wrong {
-        Wrong::new(message, find(words, text))
+    pub fn at(text: &str, words: &[Word], message: impl Into<String>) -> UsageError {
+        UsageError::new(message, find(words, text))
     }
 
     /// Creates an error from a message that quotes the wrong word, such as `'frob/x' has no kind`.
-    pub fn quoted(message: String, words: &[Word]) -> Wrong {
+    pub fn quoted(message: String, words: &[Word]) -> UsageError {
         let span = message.split('\'').skip(1).step_by(2).find_map(|quoted| find(words, quoted));
         let span = span.or_else(|| words.get(1).map(|word| word.span.clone()));
-        Wrong::new(message, span)
+        UsageError::new(message, span)
     }
 
     /// Corrects a wrong word or a part of it, such as the value in `--cluster=prod-ue`.
-    pub fn meant(self, words: &[Word], wrong: &str, right: Option<&str>) -> Wrong {
+    pub fn meant(self, words: &[Word], wrong: &str, right: Option<&str>) -> UsageError {
         let Some(right) = right else { return self };
         let replaced = |word: &Word| match word.text.split_once('=') {
             _ if word.text.eq_ignore_ascii_case(wrong) => Some(right.to_string()),
@@ -66,12 +66,12 @@ impl Wrong {
         };
         let found = words.iter().enumerate().find_map(|(at, word)| Some((at, replaced(word)?)));
         let corrected = found.map(|(at, text)| with_word(words, at, text));
-        Wrong { near: Some(right.into()), corrected, ..self }
+        UsageError { near: Some(right.into()), corrected, ..self }
     }
 
-    /// Corrects a wrong target, such as `deplyo/web`, or `web` where a Deployment is possible. `at`
-    /// is the position of the target in `words`.
-    pub fn target(self, words: &[Word], at: Option<usize>, takes_deployments: bool) -> Wrong {
+    /// Suggests a correction for a wrong target: `deploy/web` for `deplyo/web` or for a bare `web`.
+    /// `at` is the position of the target in `words`.
+    pub fn target(self, words: &[Word], at: Option<usize>, takes_deployments: bool) -> UsageError {
         let is_wrong =
             |at: &usize| self.span.as_ref().is_some_and(|span| words[*at].span.contains(&span.start));
         let Some(at) = at.filter(|at| *at < words.len()).filter(is_wrong) else { return self };
@@ -84,12 +84,12 @@ impl Wrong {
             }
             _ => None,
         };
-        Wrong { corrected: right.map(|right| with_word(words, at, right)), ..self }
+        UsageError { corrected: right.map(|right| with_word(words, at, right)), ..self }
     }
 
-    /// Adds the help of the parameter that the message names, if that parameter takes a number. The
-    /// range in the message does not say what the number means.
-    pub fn explain_number(self, parameters: &[Parameter]) -> Wrong {
+    /// Adds a numeric parameter's help text to an error message about it. The message alone gives
+    /// the valid range, but not the meaning of the number.
+    pub fn explain_number(self, parameters: &[Parameter]) -> UsageError {
         let name = self.message.split_once(": ").map(|(name, _)| name);
         match parameters.iter().find(|one| Some(one.name) == name && matches!(one.kind, Kind::Count(_))) {
             Some(parameter) => self.hint(format!("{}.", parameter.help)),
@@ -98,7 +98,7 @@ impl Wrong {
     }
 
     /// Adds where to find the id that `command` needs.
-    fn explain_id(self, command: &str) -> Wrong {
+    fn explain_id(self, command: &str) -> UsageError {
         let hint = match command {
             "approve" | "deny" | "cancel" | "hand-back" | "retry" | "skip" => {
                 "Replace <ID> with the id of a request. `requests` lists the open requests."
@@ -118,28 +118,29 @@ impl Wrong {
         self.hint(hint.into())
     }
 
-    pub fn lacks(self, lacks: Lacks) -> Wrong {
-        Wrong { lacks: Some(lacks), ..self }
+    pub fn lacks(self, lacks: MissingPart) -> UsageError {
+        UsageError { lacks: Some(lacks), ..self }
     }
 
-    pub fn hint(self, hint: String) -> Wrong {
-        Wrong { hint: Some(hint), ..self }
+    pub fn hint(self, hint: String) -> UsageError {
+        UsageError { hint: Some(hint), ..self }
     }
 
-    /// Returns the card for the person who typed `line`. The button `instead` sends the corrected
-    /// command.
+    /// Returns the card that explains this error in the command `line`. `instead` is a button that
+    /// sends the corrected command.
     pub fn card(self, line: &str, words: &[Word], instead: Option<Button>) -> Card {
         let right = instead.as_ref().filter(|button| !button.wants_reason);
         let right = right.and_then(|button| button.line.as_ref()).map(|line| format!("`{line}`"));
-        // The corrected command already serves as an example.
+        // Show no example if there is a corrected command.
         let example = match right {
             Some(_) => None,
-            // The person may want a dry run, but the example is a real change.
+            // Show no example to a person who wants a dry run, because the example makes a real
+            // change.
             None if words.iter().any(|word| word.text.starts_with("--dry-run=")) => None,
             None => {
                 let typed = named(words.iter().map(|word| word.text.as_str()));
                 let command = typed.or_else(|| named(self.near.as_deref()));
-                // People would copy the made-up id of the example.
+                // Replace the example's made-up id with `<ID>`, because people would copy it.
                 let example = command.as_ref().and_then(example);
                 example.map(|example| format!("Example: {}", example.replace("1f3c9a2b", "<ID>")))
             }
@@ -269,18 +270,19 @@ fn value_name(argument: &str) -> &str {
     argument.split_once('<').map_or(argument, |(_, name)| name.trim_end_matches(['>', '.', ']']))
 }
 
-/// Returns the shortest command that begins with `typed`, such as `restart` for `rest`. Skips
-/// commands in which a dash follows `typed`: `helm` begins several unrelated commands.
+/// Returns the shortest command that begins with `typed`, such as `restart` for `rest`. Does not
+/// complete a prefix before a dash, such as `helm`, which several unrelated commands share.
 fn completed<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let fits = |name: &&str| name.strip_prefix(typed).is_some_and(|rest| !rest.starts_with('-'));
     names.filter(|name| typed.len() >= 3 && fits(name)).min_by_key(|name| (name.len(), *name))
 }
 
 /// Turns an error of clap into a message for people.
-pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
-    if let Some(option) = habit::invalid_replicas(words) {
+pub fn clap(error: &clap::Error, words: &[Word]) -> UsageError {
+    if let Some(option) = kubectl::invalid_replicas(words) {
         let hint = "To add or remove replicas, write `scale deploy/NAME +2` or `scale deploy/NAME -2`.";
-        let wrong = Wrong::new("--replicas needs a whole number of 0 or more", Some(option.span.clone()));
+        let wrong =
+            UsageError::new("--replicas needs a whole number of 0 or more", Some(option.span.clone()));
         return wrong.hint(hint.into());
     }
     let context = |kind| {
@@ -294,74 +296,19 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
     match error.kind() {
         ErrorKind::InvalidSubcommand => {
             let typed = context(ContextKind::InvalidSubcommand).into_iter().next().unwrap_or_default();
-            let all = entries();
-            let names = all.iter().map(|entry| entry.name()).chain([BREAK_GLASS]);
-            let verb = habit::after_kubectl(words).and_then(|rest| rest.first());
-            let verb = verb.map_or(typed.as_str(), |word| word.text.as_str());
-            let wrong = Wrong::at(verb, words, format!("there is no command '{verb}'"));
-            if let Some(advice) = habit::advice(words) {
-                // The first sentence of the advice is the heading.
-                return match advice.split_once(". ") {
-                    Some((first, rest)) => Wrong { message: first.into(), ..wrong }.hint(rest.into()),
-                    None => wrong.hint(advice.into()),
-                };
-            }
-            let near = completed(verb, names.clone()).or_else(|| nearest(verb, names));
-            match (habit::translate(words), near) {
-                (Some(texts), _) if habit::is_kubectl(&typed) || typed == "helm" || typed == "rollout" => {
-                    let message = "Petrel has its own command for this".into();
-                    Wrong { message, near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }
-                }
-                (Some(texts), _) => {
-                    Wrong { near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }
-                }
-                (None, Some(near)) => wrong.meant(words, verb, Some(near)),
-                (None, None) => wrong.hint("`help` lists all commands.".into()),
-            }
+            unknown_command(&typed, words)
         }
         ErrorKind::UnknownArgument if first.starts_with('-') => {
-            let wrong = Wrong::at(&first, words, format!("{command} has no option '{first}'"));
-            if let Some(advice) = habit::option_advice(command, &first) {
-                return wrong.hint(advice.into());
-            }
-            let longs = tree.iter().flat_map(clap::Command::get_arguments).filter_map(clap::Arg::get_long);
-            let near = nearest(first.trim_start_matches('-'), longs).map(|near| format!("--{near}"));
-            match (habit::translate(words), near) {
-                (Some(texts), _) => Wrong { corrected: Some(texts.into()), ..wrong },
-                (None, Some(near)) => wrong.meant(words, &first, Some(&near)),
-                (None, None) if entry(command).is_some_and(|entry| entry.file().is_some()) => {
-                    wrong.hint("Attach the file, or write its text below the command.".into())
-                }
-                (None, None) => wrong.hint(format!("`help {command}` lists its options.")),
-            }
+            unknown_option(&first, command, tree.as_ref(), words)
         }
-        ErrorKind::UnknownArgument => {
-            let wrong = Wrong::at(&first, words, format!("'{first}' is one word too many for {command}"));
-            match (habit::advice(words), habit::translate(words)) {
-                (Some(advice), _) => wrong.hint(advice.into()),
-                (None, Some(texts)) => Wrong { corrected: Some(texts.into()), ..wrong },
-                (None, None) => {
-                    wrong.hint("A text of several words needs quotes: --why \"flash sale\".".into())
-                }
-            }
-        }
-        ErrorKind::MissingRequiredArgument => {
-            let wrong = Wrong::missing(format!("{command} also needs {}", argument.join(" and ")));
-            let wants_why = matches!(argument.as_slice(), [missing] if missing.starts_with("--why"));
-            if wants_why {
-                wrong.lacks(Lacks::Reason)
-            } else if argument.iter().any(|missing| missing == "<ID>") {
-                wrong.explain_id(command)
-            } else {
-                wrong
-            }
-        }
+        ErrorKind::UnknownArgument => extra_word(&first, command, words),
+        ErrorKind::MissingRequiredArgument => missing_arguments(&argument, command),
         ErrorKind::InvalidValue if value.is_empty() => {
-            Wrong::new(format!("{first} needs a value"), find_option(words, tree.as_ref(), &first))
+            UsageError::new(format!("{first} needs a value"), find_option(words, tree.as_ref(), &first))
         }
         ErrorKind::InvalidValue => {
             let valid = context(ContextKind::ValidValue);
-            Wrong::at(&value, words, format!("'{value}' is not a value of {first}"))
+            UsageError::at(&value, words, format!("'{value}' is not a value of {first}"))
                 .hint(format!("One of: {}.", valid.join(", ")))
                 .meant(words, &value, nearest(&value, valid.iter().map(String::as_str)))
         }
@@ -370,15 +317,15 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
                 std::error::Error::source(error).map(|source| format!(": {source}")).unwrap_or_default();
             let at = words.iter().position(|word| word.text == value);
             let message = format!("'{value}' is not a valid {}{why}", value_name(&first));
-            let wrong = Wrong::at(&value, words, message).target(words, at, first == "<TARGET>");
+            let wrong = UsageError::at(&value, words, message).target(words, at, first == "<TARGET>");
             if first == "<ID>" { wrong.explain_id(command) } else { wrong }
         }
         ErrorKind::TooManyValues if first == "--dry-run" => {
-            Wrong::at(&first, words, format!("'{value}' is not a value of --dry-run"))
+            UsageError::at(&first, words, format!("'{value}' is not a value of --dry-run"))
                 .hint("Write `--dry-run` to see only the plan. Leave it out to request the change.".into())
         }
         ErrorKind::TooManyValues if first.starts_with('-') && !first.contains(' ') => {
-            Wrong::at(&first, words, format!("{first} takes no value"))
+            UsageError::at(&first, words, format!("{first} takes no value"))
         }
         ErrorKind::ArgumentConflict => {
             let prior = context(ContextKind::PriorArg).join(" and ");
@@ -386,14 +333,79 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> Wrong {
                 true => format!("{first} is given twice"),
                 false => format!("{first} cannot be used with {prior}"),
             };
-            Wrong::new(message, find_option(words, tree.as_ref(), &first))
+            UsageError::new(message, find_option(words, tree.as_ref(), &first))
         }
         _ => {
             let rendered = error.render().to_string();
             let message =
                 rendered.lines().next().unwrap_or_default().trim_start_matches("error: ").to_string();
-            Wrong::at(&first, words, message)
+            UsageError::at(&first, words, message)
         }
+    }
+}
+
+fn unknown_command(typed: &str, words: &[Word]) -> UsageError {
+    let all = entries();
+    let names = all.iter().map(|entry| entry.name()).chain([BREAK_GLASS]);
+    let verb = kubectl::after_kubectl(words).and_then(|rest| rest.first());
+    let verb = verb.map_or(typed, |word| word.text.as_str());
+    let wrong = UsageError::at(verb, words, format!("there is no command '{verb}'"));
+    if let Some(advice) = kubectl::advice(words) {
+        // The first sentence of the advice is the heading.
+        return match advice.split_once(". ") {
+            Some((first, rest)) => UsageError { message: first.into(), ..wrong }.hint(rest.into()),
+            None => wrong.hint(advice.into()),
+        };
+    }
+    let near = completed(verb, names.clone()).or_else(|| nearest(verb, names));
+    match (kubectl::translate(words), near) {
+        (Some(texts), _) if kubectl::is_kubectl(typed) || typed == "helm" || typed == "rollout" => {
+            let message = "Petrel has its own command for this".into();
+            UsageError { message, near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }
+        }
+        (Some(texts), _) => {
+            UsageError { near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }
+        }
+        (None, Some(near)) => wrong.meant(words, verb, Some(near)),
+        (None, None) => wrong.hint("`help` lists all commands.".into()),
+    }
+}
+
+fn unknown_option(option: &str, command: &str, tree: Option<&clap::Command>, words: &[Word]) -> UsageError {
+    let wrong = UsageError::at(option, words, format!("{command} has no option '{option}'"));
+    if let Some(advice) = kubectl::option_advice(command, option) {
+        return wrong.hint(advice.into());
+    }
+    let longs = tree.into_iter().flat_map(clap::Command::get_arguments).filter_map(clap::Arg::get_long);
+    let near = nearest(option.trim_start_matches('-'), longs).map(|near| format!("--{near}"));
+    match (kubectl::translate(words), near) {
+        (Some(texts), _) => UsageError { corrected: Some(texts.into()), ..wrong },
+        (None, Some(near)) => wrong.meant(words, option, Some(&near)),
+        (None, None) if entry(command).is_some_and(|entry| entry.file().is_some()) => {
+            wrong.hint("Attach the file, or write its text below the command.".into())
+        }
+        (None, None) => wrong.hint(format!("`help {command}` lists its options.")),
+    }
+}
+
+fn extra_word(word: &str, command: &str, words: &[Word]) -> UsageError {
+    let wrong = UsageError::at(word, words, format!("'{word}' is one word too many for {command}"));
+    match (kubectl::advice(words), kubectl::translate(words)) {
+        (Some(advice), _) => wrong.hint(advice.into()),
+        (None, Some(texts)) => UsageError { corrected: Some(texts.into()), ..wrong },
+        (None, None) => wrong.hint("A text of several words needs quotes: --why \"flash sale\".".into()),
+    }
+}
+
+fn missing_arguments(arguments: &[String], command: &str) -> UsageError {
+    let wrong = UsageError::missing(format!("{command} also needs {}", arguments.join(" and ")));
+    let wants_why = matches!(arguments, [missing] if missing.starts_with("--why"));
+    if wants_why {
+        wrong.lacks(MissingPart::Reason)
+    } else if arguments.iter().any(|missing| missing == "<ID>") {
+        wrong.explain_id(command)
+    } else {
+        wrong
     }
 }
 

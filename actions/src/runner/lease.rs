@@ -46,7 +46,8 @@ pub(super) struct RunLease {
 }
 
 impl RunLease {
-    /// `asked` is the time when the claim was requested. The lease started after it.
+    /// Measures the lease from `asked`, just before the claim, so the worker never overestimates
+    /// the remaining time.
     pub fn new(
         ledger: Ledger,
         claim: &Claim,
@@ -85,7 +86,7 @@ impl RunLease {
                 () = sleep(self.lease / 3) => {}
                 () = self.poke.notified() => {}
             }
-            let mut delays = Pace::new(Duration::from_millis(50), self.lease / 10);
+            let mut delays = Backoff::new(Duration::from_millis(50), self.lease / 10);
             loop {
                 let sent = Instant::now();
                 match timeout_at(self.ours_until(), self.ledger.heartbeat(&self.fence, self.lease)).await {
@@ -98,12 +99,13 @@ impl RunLease {
                         break;
                     }
                     Ok(Err(error)) if error.is_transient() => {
-                        tracing::warn!(%error, "cannot keep the lease; trying again");
+                        tracing::warn!(%error, "cannot renew the lease of a run; trying again");
                         sleep(delays.next()).await;
                     }
                     Ok(Err(error)) => {
-                        // This worker's own write may just have ended the run or returned it to the
-                        // queue. Allow no more changes, but let that write report its result.
+                        // The lease may be gone because this worker itself has just ended or
+                        // requeued the run. Allow no more changes, but wait for that database write
+                        // to report its result.
                         let until = self.ours_until();
                         *self.ours_until.lock().unwrap_or_else(PoisonError::into_inner) = sent;
                         let _ = timeout_at(until, self.writes.write()).await;
@@ -121,14 +123,14 @@ impl RunLease {
 
     /// Fails if another worker may hold the run.
     /// Call this right before every change, because the process may have been paused.
-    pub fn ours(&self) -> Result<()> {
+    pub fn ensure_held(&self) -> Result<()> {
         if Instant::now() < self.ours_until() { Ok(()) } else { Err(Exit::Lost) }
     }
 
     /// Fails if another worker may hold the run, or if this process must stop.
     /// Call this wherever another worker could continue.
-    pub fn go_on(&self) -> Result<()> {
-        self.ours()?;
+    pub fn ensure_active(&self) -> Result<()> {
+        self.ensure_held()?;
         if self.stop.is_cancelled() { Err(Exit::Stopping) } else { Ok(()) }
     }
 
@@ -136,14 +138,15 @@ impl RunLease {
         self.cancel.borrow().clone()
     }
 
-    /// Waits. Another run can be active during this time. Fails early if this process must stop.
+    /// Sleeps, and releases the concurrency permit so that another run can be active. Fails early
+    /// if this process must stop.
     pub async fn pause(&self, wait: Duration) -> Result<()> {
         drop(self.turn.lock().unwrap_or_else(PoisonError::into_inner).take());
         tokio::select! {
             () = self.stop.cancelled() => {}
             () = sleep(wait) => {}
         }
-        self.go_on()
+        self.ensure_active()
     }
 
     /// Writes to the database. Retries temporary errors while this worker holds the run.
@@ -154,13 +157,13 @@ impl RunLease {
         F: Future<Output = Result<T, LedgerError>>,
     {
         let _writing = self.writes.read().await;
-        let mut delays = Pace::new(Duration::from_millis(20), Duration::from_millis(500));
+        let mut delays = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
         loop {
             match write().await {
                 Ok(value) => return Ok(value),
                 Err(error) if error.is_transient() => {
                     tracing::warn!(%error, "cannot write to the database; trying again");
-                    self.ours()?;
+                    self.ensure_held()?;
                     sleep(delays.next()).await;
                 }
                 Err(error) => return Err(exit(error)),
@@ -183,14 +186,14 @@ fn surely(lease: Duration) -> Duration {
 
 /// Delays between retries. Each delay is 1.5 times the previous one, up to a limit.
 #[derive(Clone, Debug)]
-pub(super) struct Pace {
+pub(super) struct Backoff {
     next: Duration,
     most: Duration,
 }
 
-impl Pace {
-    pub fn new(first: Duration, most: Duration) -> Pace {
-        Pace { next: first, most }
+impl Backoff {
+    pub fn new(first: Duration, most: Duration) -> Backoff {
+        Backoff { next: first, most }
     }
 
     pub fn next(&mut self) -> Duration {
@@ -203,7 +206,7 @@ impl Pace {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::{Related, testing};
+    use ledger::{RequestOrigin, testing};
     use std::sync::Arc;
     use tokio::sync::Semaphore;
 
@@ -211,21 +214,21 @@ mod tests {
     async fn a_worker_that_returns_its_run_during_a_heartbeat_has_not_lost_it() {
         let (ledger, _) = testing::fresh("own_last_write").await;
         let (request, plan) = (testing::request("checkout", testing::allow()), testing::plan("checkout"));
-        ledger.submit(&request, &plan, &[], &Related::Nothing).await.unwrap();
-        let lease = Duration::from_secs(600);
-        let claims = ledger.claim_runs("worker", lease, 1, testing::NOW).await.unwrap();
+        ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
+        let duration = Duration::from_secs(600);
+        let claims = ledger.claim_runs("worker", duration, 1, testing::NOW).await.unwrap();
         let turn = Arc::new(Semaphore::new(1)).acquire_owned().await.unwrap();
         let stop = CancellationToken::new();
-        let hold = RunLease::new(ledger.clone(), &claims[0], lease, Instant::now(), turn, stop);
-        let write = hold.write(|| async {
-            let released = ledger.release_run(hold.fence()).await;
-            hold.poke();
-            testing::eventually("a refused heartbeat", async || hold.ours().is_err()).await;
+        let lease = RunLease::new(ledger.clone(), &claims[0], duration, Instant::now(), turn, stop);
+        let write = lease.write(|| async {
+            let released = ledger.release_run(lease.fence()).await;
+            lease.poke();
+            testing::eventually("a refused heartbeat", async || lease.ensure_held().is_err()).await;
             released
         });
         tokio::select! {
             biased;
-            exit = hold.renew_until_lost() => panic!("the heartbeat interrupted the write: {exit:?}"),
+            exit = lease.renew_until_lost() => panic!("the heartbeat interrupted the write: {exit:?}"),
             written = write => written.unwrap(),
         }
     }

@@ -1,11 +1,11 @@
 //! Circuit breakers of healing rules.
 
-use super::signed::{self, BrakeColumns};
+use super::signed::{self, BreakerColumns};
 use super::*;
 
 impl Ledger {
     /// Lists the circuit breakers of blocked rules.
-    pub async fn blocked(&self) -> Result<Vec<Brake>> {
+    pub async fn blocked(&self) -> Result<Vec<CircuitBreaker>> {
         let query = sqlx::query_scalar!(
             r#"select doc::text as "doc!" from brake where blocked_at is not null order by blocked_at desc limit 100"#
         );
@@ -20,11 +20,11 @@ impl Ledger {
         rule: &str,
         target: &Group,
         now: Timestamp,
-        decide: impl FnOnce(Brake) -> Option<(Brake, HealingEntry)>,
+        decide: impl FnOnce(CircuitBreaker) -> Option<(CircuitBreaker, HealingEntry)>,
     ) -> Result<bool> {
-        let wrong = sql("unblock a rule");
+        let db_error = sql("unblock a rule");
         let place = &target.key();
-        let mut tx = self.begin().await.map_err(wrong)?;
+        let mut tx = self.begin().await.map_err(db_error)?;
         // Lock the cluster before the circuit breaker, like `change_incident` does, to avoid
         // deadlocks.
         let query = sqlx::query!(
@@ -32,35 +32,35 @@ impl Ledger {
             rule,
             place
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let query = sqlx::query_scalar!(
             r#"select row_to_json(b)::text as "brake!" from brake b where rule = $1 and place = $2 for update"#,
             rule,
             place
         );
-        let brake = query.fetch_optional(&mut *tx).await.map_err(wrong)?;
-        let Some(brake) = brake else { return Ok(false) };
-        let brake: BrakeColumns = read(&brake)?;
-        let revision = brake.revision.saturating_add(1);
-        let Some((brake, entry)) = decide(brake.brake(self, target)) else { return Ok(false) };
-        let doc = document(&brake);
+        let breaker = query.fetch_optional(&mut *tx).await.map_err(db_error)?;
+        let Some(breaker) = breaker else { return Ok(false) };
+        let breaker: BreakerColumns = read(&breaker)?;
+        let revision = breaker.revision.saturating_add(1);
+        let Some((breaker, entry)) = decide(breaker.breaker(self, target)) else { return Ok(false) };
+        let doc = document(&breaker);
         let query = sqlx::query!(
             "update brake set doc = $3::text::json, blocked_at = null, revision = $4, signature = $5 where rule = $1 and place = $2",
             rule,
             place,
             doc,
             revision,
-            self.keys.sign("brake", &signed::brake(rule, place, revision, &doc))
+            self.keys.sign("brake", &signed::breaker(rule, place, revision, &doc))
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let query = sqlx::query!(
             "/* incident.unblock */ update incident set due_at = $2 where place = $1 and ended_at is null",
             place,
             utc(now)
         );
-        query.execute(&mut *tx).await.map_err(wrong)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         record_all(&mut tx, &[entry], now).await?;
-        tx.commit().await.map_err(wrong)?;
+        tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Incident);
         Ok(true)
     }

@@ -1,9 +1,8 @@
 //! How a rule handles an incident: its steps in order, then `verify`. If verification fails, the
 //! steps of `else` follow.
 //!
-//! A course is one execution of a rule. Before a step starts, Petrel stores the course with the id
-//! of the step's request. After a crash, another replica submits the same request again, and the
-//! gate recognises it.
+//! Before a step starts, Petrel stores the execution with the id of the step's request. After a
+//! crash, another replica submits the same request again, and the gate recognises it.
 
 use super::incident::HealingResult;
 use crate::{RequestId, Target, event::Fingerprint};
@@ -17,7 +16,7 @@ const TO_PEOPLE: [&str; 2] = ["notify", "escalate"];
 
 /// One execution of a rule for an incident.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Course {
+pub struct RuleExecution {
     /// The id of the first request.
     pub id: RequestId,
     pub rule: String,
@@ -54,8 +53,8 @@ pub enum Proposed {
     Action {
         /// The name of the action in the rule language, such as `set_image`.
         action: String,
-        /// `None` for steps that notify people. The kind may be a short name, or `workload`, which
-        /// matches any workload with this name.
+        /// The step's target, or `None` for steps that notify people. Its kind may be a short name,
+        /// or `workload` for any kind of workload.
         target: Option<Target>,
         /// Parameters by name, without the target. Relative numbers are already replaced by
         /// absolute ones, if Petrel knows the current value.
@@ -123,12 +122,12 @@ pub enum StepEnd {
 #[allow(clippy::large_enum_variant, reason = "values are short-lived, so their size does not matter")]
 #[derive(Clone, Debug, PartialEq)]
 pub enum Next {
-    Go(Course),
+    Go(RuleExecution),
     /// The rule has finished.
     Over(HealingResult),
 }
 
-impl Course {
+impl RuleExecution {
     /// Starts the first step. Returns `Next::Over` if there is nothing to do.
     pub fn begin(self, now: Timestamp) -> Next {
         let first_request = self.id;
@@ -161,7 +160,8 @@ impl Course {
                 Next::Over(if self.acted { HealingResult::Ineffective } else { HealingResult::NotDone })
             }
             StepEnd::Failed if !self.failed => {
-                // A failed request may have changed the cluster.
+                // Count a failed request as a change, because it may have changed the cluster
+                // before it failed.
                 self.acted |= asked;
                 self.give_up(fresh, now)
             }
@@ -175,8 +175,8 @@ impl Course {
         }
     }
 
-    /// Continues during verification. `holds` is true if all conditions hold. A condition that
-    /// cannot be evaluated does not hold.
+    /// Decides what follows a check of the rule's `verify` conditions. Pass `holds = false` if a
+    /// condition is false or cannot be evaluated.
     pub fn verified(self, holds: bool, fresh: RequestId, now: Timestamp) -> Next {
         match self.task {
             Task::Verify { .. } if holds && self.heals() && !self.acted => Next::Over(HealingResult::NotDone),
@@ -186,9 +186,9 @@ impl Course {
         }
     }
 
-    /// Continues after a person has taken over the incident. Call this before the current step
-    /// starts. The rule requests nothing more and notifies nobody. If all requests of `then` have
-    /// run, it still waits and verifies, so that the result says whether they helped.
+    /// Stops the rule because a person has taken over the incident. Call this before the current
+    /// step starts. If all requests of `then` have already run, the rule still verifies whether
+    /// they helped.
     pub fn taken_over(self, now: Timestamp) -> Next {
         let is_request = |step: &Proposed| matches!(step, Proposed::Action { action, .. } if asks(action));
         if self.acted && self.failed {
@@ -200,7 +200,7 @@ impl Course {
         if self.task != Task::Tell {
             return Next::Go(self);
         }
-        // No request follows, so the id is not used.
+        // The remaining steps submit no request, so any request id will do.
         let id = self.id;
         match self.ended(StepEnd::Done, id, now) {
             Next::Go(next) => next.taken_over(now),
@@ -211,7 +211,7 @@ impl Course {
     /// Skips the remaining steps of `then`, because the problem is already gone.
     pub fn skip_to_verify(mut self, now: Timestamp) -> Next {
         self.step = self.then.len();
-        // No request follows, so the id is not used.
+        // Verification submits no request, so any request id will do.
         let id = self.id;
         self.enter(id, now)
     }
@@ -285,15 +285,15 @@ mod tests {
 
     const NOW: Timestamp = Timestamp::UNIX_EPOCH;
 
-    fn running(next: Next) -> Course {
+    fn running(next: Next) -> RuleExecution {
         match next {
-            Next::Go(course) => course,
+            Next::Go(execution) => execution,
             Next::Over(result) => panic!("the rule has ended: {result:?}"),
         }
     }
 
     /// Returns a rule with these steps, `verify` and `else`, after its first step has ended.
-    fn after_first_step(then: &[&str], end: StepEnd) -> Course {
+    fn after_first_step(then: &[&str], end: StepEnd) -> RuleExecution {
         let step = |action: &str| match action {
             "wait" => Proposed::Wait(Duration::from_secs(1)),
             _ => Proposed::Action {
@@ -303,7 +303,7 @@ mod tests {
                 note: String::new(),
             },
         };
-        let course = Course {
+        let execution = RuleExecution {
             id: RequestId::new(),
             rule: "fix".into(),
             version: String::new(),
@@ -318,7 +318,7 @@ mod tests {
             acted: false,
             rolled_back: false,
         };
-        running(running(course.begin(NOW)).ended(end, RequestId::new(), NOW))
+        running(running(execution.begin(NOW)).ended(end, RequestId::new(), NOW))
     }
 
     #[test]

@@ -1,0 +1,467 @@
+//! Monitors autoscalers that an approved proposal has changed, until the end of its forecast.
+//!
+//! Requests each floor (`minReplicas`) of the approved schedule at its time. The last one restores
+//! the original floor. If a measurement exceeds a limit of `[watch]`, requests a rollback of the
+//! autoscaler instead. The policy decides whether these requests need approval. Petrel records the
+//! measurements every hour, and shows them on a card at the end.
+
+use crate::access::guard::{self, Guard};
+use crate::app::App;
+use crate::cards::{Card, Table, Tone, draw};
+use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
+use crate::commands::line::ask_without_room;
+use actions::catalogue::{AppliedProposal, Due, PlanError};
+use actions::cluster::Cluster;
+use actions::gate::Submitted;
+use forecast::capacity::watch::{Bounds, WatchRecord};
+use jiff::{SignedDuration, Timestamp};
+use ledger::{
+    Actor, EntryFilter, LedgerError, Place, Request, RequestFilter, RequestId, RequestOrigin, RequestState,
+    Ticker,
+};
+use serde_json::{Value, json};
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+/// Maximum interval between checks. A short `[watch] after` makes checks more frequent.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// Number of requests that Petrel reads at once.
+const PAGE_SIZE: u32 = 200;
+/// The maximum of `hpa propose --hours`.
+const LONGEST_FORECAST: SignedDuration = SignedDuration::from_hours(168);
+/// Petrel restores an autoscaler's original `minReplicas` up to this long after a schedule has
+/// ended. This matters if no replica was running at the end.
+const RESTORE_GRACE_PERIOD: SignedDuration = SignedDuration::from_hours(24 * 30);
+const RECORD_EVERY: SignedDuration = SignedDuration::from_hours(1);
+/// Petrel tells the room if it has failed for this long to plan a change of `minReplicas`.
+const REPORT_NO_PLAN_AFTER: SignedDuration = SignedDuration::from_mins(3);
+/// The kind of the audit log entry for a forecast that was wrong.
+const LIMIT_EXCEEDED: &str = "watch.outside";
+
+/// The monitor of each recent proposal, or `None` if the proposal needs no further check. After a
+/// restart, Petrel builds the monitors again.
+#[derive(Default)]
+pub struct Monitors(HashMap<RequestId, Option<Monitor>>);
+
+struct Monitor {
+    proposal: AppliedProposal,
+    phase: MonitorPhase,
+    /// The last measurements.
+    measurements: Option<WatchRecord>,
+    recorded_at: Timestamp,
+    /// The last requested floor.
+    requested_floor: Option<Due>,
+    /// The floor for which planning fails, and the time of the first failure.
+    failing_floor: Option<(Due, Timestamp)>,
+    /// Requests for floors that have no card and have not ended yet.
+    open_requests: Vec<(Due, RequestId)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MonitorPhase {
+    /// Petrel measures the load, and requests each floor of the schedule.
+    Following,
+    /// A measurement has exceeded a limit. Petrel keeps measuring, but skips all scheduled changes
+    /// except the one that restores the original `minReplicas`.
+    LimitExceeded,
+    /// The forecast has ended, and Petrel has reported the result. Petrel still has to restore the
+    /// original `minReplicas`.
+    Restoring,
+}
+
+/// One check of the proposal that `request` has applied.
+struct ProposalCheck<'a> {
+    app: &'a App,
+    request: &'a Request,
+    now: Timestamp,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum CheckError {
+    #[error(transparent)]
+    Plan(#[from] PlanError),
+    #[error(transparent)]
+    Ledger(#[from] LedgerError),
+}
+
+pub async fn work(app: App) {
+    app.ledger.alone("watch", &app.worker, app.stop.cancelled(), |_| check_regularly(&app)).await;
+}
+
+async fn check_regularly(app: &App) {
+    let mut monitors = Monitors::default();
+    let every = (app.config.watch.after / 10).clamp(Duration::from_secs(1), MAX_CHECK_INTERVAL);
+    let mut ticker = Ticker::new(every, &app.stop);
+    ticker.wait(every);
+    while ticker.next().await {
+        if let Err(error) = check_all(app, &mut monitors, Timestamp::now()).await {
+            tracing::warn!(%error, "could not monitor applied autoscaler proposals; trying again");
+        }
+    }
+}
+
+/// Checks every recently changed autoscaler once.
+pub async fn check_all(app: &App, monitors: &mut Monitors, now: Timestamp) -> Result<(), LedgerError> {
+    let changes = recent_changes(app, now).await?;
+    let ids: HashSet<RequestId> = changes.iter().map(|request| request.id).collect();
+    monitors.0.retain(|id, _| ids.contains(id));
+    for request in changes.iter().filter(|request| request.has_succeeded) {
+        let check = ProposalCheck { app, request, now };
+        match check.run(monitors).await {
+            Ok(()) => {}
+            Err(CheckError::Plan(error)) => {
+                tracing::info!(%error, request.id = %request.id, "cannot check an autoscaler now; trying again");
+            }
+            Err(CheckError::Ledger(error)) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// Returns recent changes of autoscalers, including all whose original `minReplicas` Petrel may
+/// still have to restore.
+async fn recent_changes(app: &App, now: Timestamp) -> Result<Vec<Request>, LedgerError> {
+    let mut filter = RequestFilter {
+        states: vec![RequestState::Succeeded],
+        action: Some("hpa".into()),
+        limit: PAGE_SIZE,
+        ..RequestFilter::default()
+    };
+    let mut changes = Vec::new();
+    loop {
+        let page = app.ledger.requests(&filter).await?;
+        let oldest = page.get(PAGE_SIZE as usize - 1).map(|request| request.created_at);
+        changes.extend(page);
+        filter.before =
+            oldest.filter(|oldest| now.duration_since(*oldest) < LONGEST_FORECAST + RESTORE_GRACE_PERIOD);
+        if filter.before.is_none() {
+            return Ok(changes);
+        }
+    }
+}
+
+impl ProposalCheck<'_> {
+    async fn run(&self, monitors: &mut Monitors) -> Result<(), CheckError> {
+        let Ok(cluster) = self.app.clusters.get(&self.request.plan.target.cluster) else { return Ok(()) };
+        let slot = match monitors.0.entry(self.request.id) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(self.new_monitor(&cluster).await?),
+        };
+        let Some(monitor) = slot else { return Ok(()) };
+        if self.advance(&cluster, monitor).await?.is_break() {
+            *slot = None;
+        }
+        Ok(())
+    }
+
+    /// Returns the time since the end of the forecast. It is negative before the end.
+    fn since_horizon(&self) -> SignedDuration {
+        let hours = self.request.plan.parameters["hours"].as_i64().unwrap_or(0);
+        self.now.duration_since(self.request.updated_at) - SignedDuration::from_hours(hours)
+    }
+
+    fn is_past_horizon(&self) -> bool {
+        !self.since_horizon().is_negative()
+    }
+
+    /// Builds the monitor of a proposal that this process has not checked before.
+    async fn new_monitor(&self, cluster: &Cluster) -> Result<Option<Monitor>, CheckError> {
+        // If the forecast ended while no replica ran, only a schedule has a floor to restore.
+        let must_restore =
+            self.since_horizon() < RESTORE_GRACE_PERIOD && AppliedProposal::is_scheduled(self.request);
+        if self.is_past_horizon() && !must_restore {
+            return Ok(None);
+        }
+        let Some(proposal) = AppliedProposal::begin(cluster, self.request).await? else { return Ok(None) };
+        let kind = Some(LIMIT_EXCEEDED.to_string());
+        let filter = EntryFilter { request: Some(self.request.id), kind, limit: 1, ..EntryFilter::default() };
+        let exceeded = self.app.ledger.entries(&filter).await?;
+        Ok(Some(Monitor {
+            proposal,
+            phase: if exceeded.is_empty() { MonitorPhase::Following } else { MonitorPhase::LimitExceeded },
+            measurements: None,
+            recorded_at: self.request.updated_at,
+            requested_floor: None,
+            failing_floor: None,
+            open_requests: Vec::new(),
+        }))
+    }
+
+    /// Does everything that is due. Returns `Break` if the proposal needs no further check.
+    async fn advance(&self, cluster: &Cluster, monitor: &mut Monitor) -> Result<ControlFlow<()>, CheckError> {
+        self.report_failed_floors(&mut monitor.open_requests).await?;
+        let Some(hpa) = monitor.proposal.hpa(cluster).await? else {
+            self.record_autoscaler_change(monitor).await?;
+            return Ok(ControlFlow::Break(()));
+        };
+        let due = monitor.proposal.due(&hpa, self.now);
+        if monitor.phase != MonitorPhase::Restoring {
+            self.measure(cluster, monitor).await;
+            // Also end the monitoring when the last scheduled change is due. That can be a little
+            // before the forecast ends, because a schedule starts when it is planned, not when it
+            // is applied.
+            if self.is_past_horizon() || due.is_some_and(|due| due.is_last) {
+                self.report_end(monitor).await?;
+                if !AppliedProposal::is_scheduled(self.request) {
+                    return Ok(ControlFlow::Break(()));
+                }
+                monitor.phase = MonitorPhase::Restoring;
+            } else if monitor.phase == MonitorPhase::Following
+                && let Some(why) = monitor.measurements.and_then(|seen| seen.outside(&self.app.config.watch))
+            {
+                self.request_rollback(monitor, &why.to_string()).await?;
+                return Ok(ControlFlow::Continue(()));
+            } else if self.now.duration_since(monitor.recorded_at) >= RECORD_EVERY {
+                monitor.recorded_at = self.now;
+                self.record("watch.seen", measurements_entry(monitor.measurements, None)).await?;
+            }
+        }
+        if let Some(due) = due
+            && monitor.requested_floor != Some(due)
+            && (due.is_last || monitor.phase == MonitorPhase::Following)
+        {
+            self.request_floor(monitor, due).await?;
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Records that monitoring ends because the autoscaler no longer matches the proposal.
+    async fn record_autoscaler_change(&self, monitor: &Monitor) -> Result<(), LedgerError> {
+        let why = match monitor.requested_floor {
+            Some(floor) if floor.is_last => "the original minimum is restored",
+            // After a restart, do not record the end of every old schedule again.
+            _ if self.is_past_horizon() => return Ok(()),
+            _ => "somebody changed the autoscaler",
+        };
+        self.record("watch.ended", json!({ "why": why })).await
+    }
+
+    /// Updates `monitor.measurements`. A failure is only logged, because Petrel must still request
+    /// the scheduled changes of `minReplicas`.
+    async fn measure(&self, cluster: &Cluster, monitor: &mut Monitor) {
+        match monitor.proposal.measure(cluster, &self.app.config.watch, self.now).await {
+            Ok(seen) => monitor.measurements = seen,
+            Err(error) => {
+                let id = self.request.id;
+                tracing::warn!(%error, request.id = %id, "cannot compare the load with its forecast");
+            }
+        }
+    }
+
+    /// Records the last measurements of a forecast. Also posts them, unless a rollback has done so.
+    async fn report_end(&self, monitor: &Monitor) -> Result<(), LedgerError> {
+        if monitor.phase == MonitorPhase::Following {
+            self.post_measurements(monitor.measurements, false).await?;
+        }
+        let kind = if AppliedProposal::is_scheduled(self.request) { "watch.seen" } else { "watch.ended" };
+        self.record(kind, measurements_entry(monitor.measurements, None)).await
+    }
+
+    /// Requests a rollback of the autoscaler, and reports why. If planning the rollback fails, the
+    /// next check tries again.
+    async fn request_rollback(&self, monitor: &mut Monitor, why: &str) -> Result<(), LedgerError> {
+        let key = format!("watch/{}", self.request.id);
+        match self.submit("hpa rollback", &key, why).await? {
+            Submitted::Request { request, .. } => self.show_request(request.id).await?,
+            Submitted::Refused(refusal) => {
+                let line = self.command_line("hpa rollback");
+                let card = Card {
+                    guard: Guard::request(self.request),
+                    text: Some(format!(
+                        "Petrel may not roll back this change: {refusal} Type `{line}` to roll it back."
+                    )),
+                    ..Card::titled(Tone::Urgent, format!("{}: {why}", self.request.plan.summary))
+                };
+                self.post(&key, card).await?;
+            }
+            Submitted::NotFound(_) | Submitted::NoPlan(_) | Submitted::NoChange(_) => return Ok(()),
+        }
+        monitor.phase = MonitorPhase::LimitExceeded;
+        self.post_measurements(monitor.measurements, true).await?;
+        self.record(LIMIT_EXCEEDED, measurements_entry(monitor.measurements, Some(why))).await
+    }
+
+    /// Requests the floor that is due. If it has no plan, the next check tries again.
+    async fn request_floor(&self, monitor: &mut Monitor, due: Due) -> Result<(), LedgerError> {
+        let key = format!("floor/{}/{}", self.request.id, due.index);
+        let why = format!("step {} of the schedule of {}", due.index + 1, self.request.id.short());
+        let earlier = monitor.failing_floor.take().filter(|(floor, _)| *floor == due);
+        match self.submit("floor", &key, &why).await? {
+            Submitted::Request { request, .. } if request.state == RequestState::Awaiting => {
+                self.show_request(request.id).await?;
+            }
+            // Show no card for a request that runs without approval. The audit log contains it.
+            Submitted::Request { request, .. } => monitor.open_requests.push((due, request.id)),
+            Submitted::Refused(refusal) => self.report_failed_floor(due, &refusal.to_string()).await?,
+            Submitted::NotFound(why) | Submitted::NoPlan(why) => {
+                let since = earlier.map_or(self.now, |(_, since)| since);
+                monitor.failing_floor = Some((due, since));
+                if self.now.duration_since(since) >= REPORT_NO_PLAN_AFTER {
+                    let why = format!("Petrel cannot plan the change: {}.", why.trim_end_matches('.'));
+                    self.report_failed_floor(due, &why).await?;
+                }
+                return Ok(());
+            }
+            Submitted::NoChange(_) => return Ok(()),
+        }
+        monitor.requested_floor = Some(due);
+        Ok(())
+    }
+
+    /// Removes the requests that have ended from `open`, and reports those that did not succeed.
+    async fn report_failed_floors(&self, open: &mut Vec<(Due, RequestId)>) -> Result<(), LedgerError> {
+        for (due, id) in open.clone() {
+            let state = self.app.ledger.view(id).await?.map(|view| view.request.state);
+            let Some(state) = state.filter(|state| state.is_final()) else { continue };
+            if state != RequestState::Succeeded {
+                let why = format!("Request {}: {}.", id.short(), state.word());
+                self.report_failed_floor(due, &why).await?;
+            }
+            open.retain(|(_, other)| *other != id);
+        }
+        Ok(())
+    }
+
+    /// Tells the proposal's room that Petrel could not change `minReplicas`, so a person must
+    /// retry. Posts once for each scheduled change. `why` must be a whole sentence.
+    async fn report_failed_floor(&self, due: Due, why: &str) -> Result<(), LedgerError> {
+        let plan = &self.request.plan;
+        let what = if due.is_last { "restore the original minimum" } else { "set the scheduled minimum" };
+        let card = Card {
+            // The error text can reveal the state of the target. So every reader needs permission
+            // to read the target, even an approver.
+            guard: Guard::all([Guard::request(self.request), guard::no_plan("floor", &plan.target).into()]),
+            text: Some(format!("{why} Type `{}` to try again.", self.command_line("floor"))),
+            ..Card::titled(Tone::Urgent, format!("{}: could not {what}", plan.summary))
+        };
+        self.post(&format!("floor/{}/{}/failed", self.request.id, due.index), card).await
+    }
+
+    /// Posts the measurements in the proposal's room.
+    async fn post_measurements(
+        &self,
+        seen: Option<WatchRecord>,
+        rolls_back: bool,
+    ) -> Result<(), LedgerError> {
+        let card = report_card(self.request, &self.app.config.watch, seen, rolls_back);
+        self.post(&format!("watch/{}/report", self.request.id), card).await
+    }
+
+    /// Makes a request in the name of the forecast, once for each key.
+    async fn submit(&self, command: &str, key: &str, why: &str) -> Result<Submitted, LedgerError> {
+        let line = self.command_line(command);
+        let clusters = self.app.clusters.names();
+        let parsed = match parse(&line, &ParseContext { clusters: &clusters, ..ParseContext::default() }) {
+            Ok(ParsedCommand::Ask(parsed)) => parsed,
+            // Unreachable, because Petrel has parsed the same target for the proposal.
+            Ok(_) | Err(_) => return Ok(Submitted::NoChange(format!("cannot parse `{line}`"))),
+        };
+        let mut ask = ask_without_room(&self.actor(), key.to_string(), parsed);
+        ask.why = Some(why.to_string());
+        let submitted = self.app.gate.submit(ask, &RequestOrigin::Other, self.now).await?;
+        match &submitted {
+            Submitted::Request { .. } => {}
+            Submitted::Refused(refusal) => {
+                tracing::warn!(%refusal, line, "the policy refused a forecast-based autoscaler change; see docs/FORECAST.md");
+            }
+            Submitted::NotFound(why) | Submitted::NoPlan(why) => {
+                tracing::warn!(why, line, "could not plan a forecast-based autoscaler change; trying again");
+            }
+            Submitted::NoChange(why) => {
+                tracing::info!(why, line, "a forecast-based autoscaler change is not needed")
+            }
+        }
+        Ok(submitted)
+    }
+
+    /// Returns the command line that applies `command` to the proposal's target.
+    fn command_line(&self, command: &str) -> String {
+        let target = &self.request.plan.target;
+        let (kind, namespace) = (target.kind.to_lowercase(), target.namespace.as_deref().unwrap_or_default());
+        format!("{command} {kind}/{} -n {namespace} -c {}", target.name, target.cluster)
+    }
+
+    /// Returns the identity that requests these changes, such as `forecast:checkout`.
+    fn actor(&self) -> Actor {
+        let of = |name: &str| format!("forecast:{name}").parse::<Actor>();
+        // A Kubernetes name can be too long for an identity, which has at most 200 bytes.
+        let actor = of(&self.request.plan.target.name).or_else(|_| of("workload"));
+        actor.unwrap_or_else(|_| self.request.ask.actor.clone())
+    }
+
+    /// Returns the room where a person made the request, or the room of the schedule that made it.
+    fn place(&self) -> Option<&Place> {
+        let ask = &self.request.ask;
+        let scheduled = self.app.config.schedules.iter().find(|scheduled| scheduled.actor == ask.actor);
+        ask.place.as_ref().or(scheduled.map(|scheduled| &scheduled.place))
+    }
+
+    async fn post(&self, key: &str, card: Card) -> Result<(), LedgerError> {
+        let Some(place) = self.place() else { return Ok(()) };
+        self.app.ledger.post(key, place, None, &draw::json(&card)).await.map(drop)
+    }
+
+    async fn show_request(&self, request: RequestId) -> Result<(), LedgerError> {
+        let Some(place) = self.place() else { return Ok(()) };
+        self.app.ledger.show(request, place).await.map(drop)
+    }
+
+    async fn record(&self, kind: &str, body: Value) -> Result<(), LedgerError> {
+        self.app.ledger.record(kind, self.actor().as_str(), Some(self.request.id), &body, self.now).await?;
+        Ok(())
+    }
+}
+
+/// Returns the card that compares the measurements with their limits.
+fn report_card(request: &Request, bounds: &Bounds, seen: Option<WatchRecord>, rolls_back: bool) -> Card {
+    let seen = seen.filter(|seen| !seen.watched.is_zero());
+    let percent = |share: f64| format!("{:.0} %", 100.0 * share);
+    let short = seen.map(|seen| seen.short_minutes * 60.0 / seen.watched.as_secs_f64());
+    let seconds = |time: Duration| draw::span(time.as_secs());
+    let none = || "none".to_string();
+    let rows = [
+        [
+            "Forecast error (MAPE)".into(),
+            seen.and_then(|seen| seen.error).map_or_else(none, percent),
+            percent(bounds.error),
+        ],
+        [
+            format!("Time above {} CPU", percent(bounds.cpu)),
+            short.map_or_else(none, percent),
+            percent(bounds.short),
+        ],
+        [
+            "Start of the slowest new pod".into(),
+            seen.and_then(|seen| seen.slowest_start).map_or_else(none, seconds),
+            seconds(bounds.start),
+        ],
+    ];
+    let (tone, result) = match seen.and_then(|seen| seen.outside(bounds)) {
+        Some(why) if rolls_back => (Tone::Bad, format!("{why}. Petrel requests a rollback")),
+        Some(why) => (Tone::Bad, why.to_string()),
+        None if seen.is_some_and(|seen| seen.watched >= bounds.after) => {
+            (Tone::Good, "within all limits".to_string())
+        }
+        None => (Tone::Neutral, "too few measurements to check the forecast".to_string()),
+    };
+    Card {
+        guard: Guard::request(request),
+        table: Table::new(&["", "Measured", "Limit"], rows.map(Vec::from), []),
+        link: Some(format!("/requests/{}", request.id)),
+        finished: !rolls_back,
+        ..Card::titled(tone, format!("{}: {result}", request.plan.summary))
+    }
+}
+
+/// Returns the body of an audit log entry with measurements.
+fn measurements_entry(seen: Option<WatchRecord>, why: Option<&str>) -> Value {
+    json!({
+        "why": why,
+        "watched_s": seen.map_or(0, |seen| seen.watched.as_secs()),
+        "error": seen.and_then(|seen| seen.error),
+        "short_minutes": seen.map(|seen| seen.short_minutes),
+        "slowest_start_s": seen.and_then(|seen| seen.slowest_start).map(|slowest| slowest.as_secs()),
+    })
+}
