@@ -186,6 +186,14 @@ pub async fn text(cluster: &ClusterConfig, namespace: &str, name: &str, key: &st
     }
 }
 
+/// Returns a value of a Secret, or an empty text if the Secret or its key does not exist.
+pub async fn secret_text(cluster: &ClusterConfig, namespace: &str, name: &str, key: &str) -> Result<String> {
+    let cluster = Clusters::new(vec![cluster.clone()]).get(&cluster.name)?;
+    let secret = cluster.find(&ObjectRef::new("v1", "Secret", Some(namespace), name)).await?;
+    let bytes = secret.and_then(|secret| BASE64_STANDARD.decode(secret["data"][key].as_str()?).ok());
+    Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned())
+}
+
 async fn patch_data(cluster: &Cluster, object: &ObjectRef, data: &Value) -> Result<()> {
     cluster.patch(object, PatchKind::Merge, &json!({ "data": data }), false).await.map(drop)
 }

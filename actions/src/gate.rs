@@ -24,8 +24,8 @@ use crate::secret::{HIDDEN, hide, hide_typed};
 use crate::{catalogue, cluster, gitops, identity, trace};
 use jiff::Timestamp;
 use ledger::{
-    Activity, Actor, Ask, ConcurrencyLimit, Decision, Ledger, LedgerError, Person, Place, Plan, Refusal,
-    Request, RequestFilter, RequestId, RequestOrigin, RequestState, Shown, Stored,
+    Activity, Actor, Ask, ConcurrencyLimit, Decision, Ledger, LedgerError, MaskedPlanWithDigest, Person,
+    Place, Plan, Refusal, Request, RequestFilter, RequestId, RequestOrigin, RequestState, Stored,
 };
 use regex::Regex;
 use serde_json::{Value, json};
@@ -83,22 +83,29 @@ pub enum Submitted {
     Refused(Refusal),
 }
 
+impl Submitted {
+    /// Returns why the gate stored no request, or `None` if there is a request.
+    fn rejection(&self) -> Option<String> {
+        match self {
+            Submitted::Request { .. } => None,
+            Submitted::NotFound(why) | Submitted::NoPlan(why) | Submitted::NoChange(why) => Some(why.clone()),
+            Submitted::Refused(refusal) => Some(refusal.to_string()),
+        }
+    }
+}
+
 /// The plan of a request, and what the policy needs to decide about it.
 struct PlannedRequest {
     cluster: Cluster,
     plan: Plan,
-    shown: Shown,
+    shown: MaskedPlanWithDigest,
     activity: Activity,
 }
 
 /// Why the gate has no plan for a request.
 enum Unplanned {
-    NotFound(String),
-    NoPlan(String),
-    NoChange(String),
-    /// The gate refused the request before planning. For example, the requester or the action is
-    /// unknown, or another request occupies the target.
-    Refused(Refusal),
+    /// The answer for the requester, with secrets hidden. Never a [`Submitted::Request`].
+    Rejected(Submitted),
     /// The policy refuses every possible plan.
     RefusedByRule {
         rule: String,
@@ -109,9 +116,35 @@ enum Unplanned {
     Ledger(LedgerError),
 }
 
+impl Unplanned {
+    /// Hides secrets in `why`, which can quote parameters.
+    fn no_plan(why: impl ToString) -> Unplanned {
+        Unplanned::Rejected(Submitted::NoPlan(hide(&why.to_string())))
+    }
+
+    fn refused(refusal: Refusal) -> Unplanned {
+        Unplanned::Rejected(Submitted::Refused(refusal))
+    }
+}
+
 impl From<LedgerError> for Unplanned {
     fn from(error: LedgerError) -> Unplanned {
         Unplanned::Ledger(error)
+    }
+}
+
+impl From<PlanError> for Unplanned {
+    fn from(error: PlanError) -> Unplanned {
+        // Hide secrets, because planning errors can quote parameters and objects of the cluster.
+        let why = hide(&error.to_string());
+        Unplanned::Rejected(match error {
+            PlanError::Nothing(_) => Submitted::NoChange(why),
+            PlanError::NotFound(_) | PlanError::Cluster(ClusterError::NotFound { .. }) => {
+                Submitted::NotFound(why)
+            }
+            PlanError::Occupied(reason) => Submitted::Refused(Refusal::Policy { reason }),
+            _ => Submitted::NoPlan(why),
+        })
     }
 }
 
@@ -171,8 +204,7 @@ impl Gate {
             && request.ask.key == ask.key
             && !repeated::is_same_command(request, &ask, self.ledger.keys(), now)
         {
-            let reason = "This Idempotency-Key belongs to a different command. Use a new key for each one.";
-            return Ok(Submitted::Refused(Refusal::Policy { reason: reason.into() }));
+            return Ok(Submitted::Refused(Refusal::KeyReused));
         }
         // The trace of a typed command began when the command arrived.
         if !matches!(origin, RequestOrigin::Command(_))
@@ -201,11 +233,7 @@ impl Gate {
             Ok(who) => who,
             Err(unplanned) => return self.reject(&ask, unplanned, now).await,
         };
-        // Remove the text of attached files. Only the encrypted plan contains it.
-        let with_files = ask.parameters;
-        ask.parameters = repeated::to_store(&ask.action, &with_files, self.ledger.keys());
-        let planned = self.plan_new(id, &mut ask, &with_files, &who, &policy, now).await;
-        let planned = self.make_temporary(id, &mut ask, &who, &policy, planned, now).await;
+        let (ask, planned) = Box::pin(self.plan_submitted(id, ask, &who, &policy, now)).await;
         let PlannedRequest { cluster, plan, shown, activity } = match planned {
             Ok(planned) => planned,
             Err(unplanned) => return self.reject(&ask, unplanned, now).await,
@@ -216,13 +244,12 @@ impl Gate {
         let decision = self.decide(id, &policy, facts).await;
         let limits = policy.concurrency_limits(facts);
         let is_typed = matches!(origin, RequestOrigin::Command(_)) && ask.place.is_some();
-        let has_no_file = ask.parameters == with_files;
         if is_typed
-            && has_no_file
+            && !repeated::has_file(&ask)
             && let Some(request) = self.find_awaiting_duplicate(&ask, &who, &shown, &decision, now).await?
         {
             let why = format!("already requested: request {} is waiting for approval", request.id.short());
-            self.reject(&ask, Unplanned::NoChange(why), now).await?;
+            self.reject(&ask, Unplanned::Rejected(Submitted::NoChange(why)), now).await?;
             return Ok(Submitted::Request { request: Box::new(request), fresh: false });
         }
         let version = policy.version();
@@ -231,11 +258,43 @@ impl Gate {
         self.store(new_request, decision, &plan, &limits, origin, &who).await
     }
 
+    /// Plans a submitted request. Returns the `Ask` to store or log, with its plan. This `Ask` has
+    /// no text of attached files and no needless namespace, and its change can be temporary.
+    async fn plan_submitted(
+        &self,
+        id: RequestId,
+        submitted: Ask,
+        who: &Who,
+        policy: &Policy,
+        now: Timestamp,
+    ) -> (Ask, Result<PlannedRequest, Unplanned>) {
+        let full_parameters = submitted.parameters;
+        let parameters = repeated::to_store(&submitted.action, &full_parameters, self.ledger.keys());
+        let mut ask = Ask { parameters, ..submitted };
+        let planned = self.plan_new(id, &mut ask, &full_parameters, who, policy, now).await;
+        // A rule cannot make a lasting change if a GitOps tool would revert it, or if the policy
+        // demands a pull request.
+        let cannot_last = match &planned {
+            Ok(planned) => planned.plan.blast.reverted_in_s.is_some(),
+            Err(Unplanned::RefusedByRule { rule, reason, .. }) => {
+                Decision::Refuse { rule: rule.clone(), reason: reason.clone() }.needs_pull_request()
+            }
+            Err(_) => false,
+        };
+        if cannot_last
+            && ask.actor.is_alert()
+            && let Some((ask, planned)) = self.plan_temporary(id, &ask, who, policy, now).await
+        {
+            return (ask, Ok(planned));
+        }
+        (ask, planned)
+    }
+
     /// Finds the requester, and writes their name and groups into `ask`.
     /// Refuses an unknown identity, and a requester who has lost a group.
     async fn identify_requester(&self, ask: &mut Ask, policy: &Policy) -> Result<Who, Unplanned> {
         let Some(who) = identity::who(policy, &self.ledger, &ask.actor).await? else {
-            return Err(Unplanned::Refused(stranger(policy, &ask.actor)));
+            return Err(Unplanned::refused(stranger(policy, &ask.actor)));
         };
         // Take the requester from the policy file or the linked identities. Do not trust the name
         // that the interface has sent.
@@ -243,7 +302,7 @@ impl Gate {
         // Refuse the request if the requester has lost a group that it records. Only copies of
         // stored requests record groups at this point, such as the follow-up request of `--then`.
         if policy.has_lost_any(&who, &ask.oidc_groups) {
-            return Err(Unplanned::Refused(Refusal::Policy { reason: LOST_GROUPS.into() }));
+            return Err(Unplanned::refused(Refusal::Policy { reason: LOST_GROUPS.into() }));
         }
         ask.oidc_groups = policy.oidc_groups_of(&who);
         Ok(who)
@@ -286,11 +345,8 @@ impl Gate {
                 // Other requests have reached the limit since the counts were read.
                 // Store a refusal, because no limit applies to refused requests.
                 Stored::LimitReached(limit) => decision = refused_by(&limit, who, &request.ask),
-                Stored::OverBudget(most) => {
-                    let reason = format!(
-                        "An agent may make {most} requests per hour. Ask a person if this cannot wait."
-                    );
-                    return Ok(Submitted::Refused(Refusal::Policy { reason }));
+                Stored::OverBudget(requests_per_hour) => {
+                    return Ok(Submitted::Refused(Refusal::RateLimit { requests_per_hour }));
                 }
             }
         }
@@ -302,7 +358,7 @@ impl Gate {
         &self,
         ask: &Ask,
         who: &Who,
-        shown: &Shown,
+        shown: &MaskedPlanWithDigest,
         decision: &Decision,
         now: Timestamp,
     ) -> Result<Option<Request>, LedgerError> {
@@ -319,9 +375,7 @@ impl Gate {
         let is_same = |earlier: &Request| {
             earlier.expires_at.is_some_and(|at| at > now)
                 && earlier.plan.summary == shown.plan.summary
-                && earlier.ask.parameters == ask.parameters
-                && earlier.ask.not_before == ask.not_before
-                && earlier.ask.break_glass == ask.break_glass
+                && earlier.ask.is_same_change(ask)
         };
         let same: Vec<Request> = self.ledger.requests(&filter).await?.into_iter().filter(is_same).collect();
         if !ask.break_glass {
@@ -405,46 +459,44 @@ impl Gate {
     }
 
     /// Plans a request without writing anything. Reads nothing from the cluster if the policy
-    /// refuses every possible plan. `with_files` contains the parameters, including the text of
-    /// attached files.
+    /// refuses every possible plan. Unlike `ask`, `full_parameters` contains the text of attached
+    /// files.
     #[tracing::instrument(level = "debug", skip_all)]
     async fn plan(
         &self,
         id: RequestId,
         ask: &Ask,
-        with_files: &Value,
+        full_parameters: &Value,
         who: &Who,
         policy: &Policy,
         now: Timestamp,
     ) -> Result<PlannedRequest, Unplanned> {
         let Some(action) = catalogue::action(&ask.action) else {
-            return Err(Unplanned::Refused(unknown_action(&ask.action)));
+            return Err(Unplanned::refused(unknown_action(&ask.action)));
         };
         let cluster = match self.clusters.get(&ask.target.cluster) {
             Ok(cluster) => cluster,
-            Err(error) => return Err(Unplanned::NoPlan(error.to_string())),
+            Err(error) => return Err(Unplanned::no_plan(error)),
         };
-        self.check_names(action.definition(), ask, who, policy, now).map_err(Unplanned::NoPlan)?;
+        self.check_names(action.definition(), ask, who, policy, now).map_err(Unplanned::no_plan)?;
         let activity =
             self.ledger.activity(&ask.person, &ask.action, &ask.target, policy.counted(), now).await?;
         let asked = RequestFacts { who, ask, cluster_labels: cluster.labels(), activity: &activity, now };
-        for target in action.changes(&ask.target, with_files) {
+        for target in action.changes(&ask.target, full_parameters) {
             let ask = &Ask { target, ..ask.clone() };
-            let refusal = policy.refuses_every_plan(RequestFacts { ask, ..asked });
-            if let Some(Explained { decision: Decision::Refuse { rule, reason }, trace, obstacle }) = refusal
-            {
-                return Err(Unplanned::RefusedByRule { rule, reason, trace, obstacle });
+            if let Some(refusal) = refusal_before_planning(policy, RequestFacts { ask, ..asked }) {
+                return Err(refusal);
             }
         }
-        let of_person = match identity::cluster_for(&who.person, policy, &cluster) {
+        let as_requester = match identity::cluster_for(&who.person, policy, &cluster) {
             Ok(cluster) => cluster,
-            Err(error) => return Err(Unplanned::NoPlan(error.to_string())),
+            Err(error) => return Err(Unplanned::no_plan(error)),
         };
         let context = PlanContext {
             action: action.name(),
-            cluster: &of_person,
+            cluster: &as_requester,
             target: &ask.target,
-            parameters: with_files,
+            parameters: full_parameters,
             request: id,
             at: now,
             may_read: &|scope| readable(policy, &asked, scope),
@@ -456,26 +508,17 @@ impl Gate {
             tokio::time::timeout(PLAN_DEADLINE, cluster::with_warnings(action.plan(context))).await
         else {
             let (name, limit) = (cluster.name(), PLAN_DEADLINE.as_secs());
-            return Err(Unplanned::NoPlan(format!(
+            return Err(Unplanned::no_plan(format!(
                 "cluster {name} did not respond within {limit} s; check it with `clusters`, then try again"
             )));
         };
-        match planned {
-            Ok(mut plan) => {
-                cluster::add_warnings(&mut plan, warnings);
-                gitops::warn(&of_person, &mut plan).await;
-                let mut shown = catalogue::shown(&plan, self.ledger.keys());
-                let warning = policy.frozen_start(Facts { asked, plan: &shown.plan });
-                shown.plan.blast.notes.extend(warning);
-                Ok(PlannedRequest { cluster, plan, shown, activity })
-            }
-            Err(error @ PlanError::Nothing(_)) => Err(Unplanned::NoChange(error.to_string())),
-            Err(error @ (PlanError::NotFound(_) | PlanError::Cluster(ClusterError::NotFound { .. }))) => {
-                Err(Unplanned::NotFound(error.to_string()))
-            }
-            Err(PlanError::Occupied(reason)) => Err(Unplanned::Refused(Refusal::Policy { reason })),
-            Err(error) => Err(Unplanned::NoPlan(error.to_string())),
-        }
+        let mut plan = planned?;
+        cluster::add_warnings(&mut plan, warnings);
+        gitops::warn(&as_requester, &mut plan).await;
+        let mut shown = catalogue::shown(&plan, self.ledger.keys());
+        let warning = policy.frozen_start(Facts { asked, plan: &shown.plan });
+        shown.plan.blast.notes.extend(warning);
+        Ok(PlannedRequest { cluster, plan, shown, activity })
     }
 
     /// Writes a log entry for a request without a plan, and returns the answer for the requester.
@@ -485,25 +528,27 @@ impl Gate {
         unplanned: Unplanned,
         now: Timestamp,
     ) -> Result<Submitted, LedgerError> {
-        let (because, rule, submitted) = match unplanned {
-            // Hide secrets, because planning errors can quote parameters and objects of the
-            // cluster.
-            Unplanned::NotFound(why) => (hide(&why), None, Submitted::NotFound(hide(&why))),
-            Unplanned::NoPlan(why) => (hide(&why), None, Submitted::NoPlan(hide(&why))),
-            Unplanned::NoChange(why) => (hide(&why), None, Submitted::NoChange(hide(&why))),
-            Unplanned::Refused(refusal) => (refusal.to_string(), None, Submitted::Refused(refusal)),
+        let (rule, submitted) = match unplanned {
+            Unplanned::Rejected(submitted) => (None, submitted),
             Unplanned::RefusedByRule { rule, reason, .. } => {
-                (reason.clone(), Some(rule), Submitted::Refused(Refusal::Policy { reason }))
+                (Some(rule), Submitted::Refused(Refusal::from_decision(reason)))
             }
             Unplanned::Ledger(error) => return Err(error),
         };
         let body = json!({
             "line": ask.line, "action": ask.action, "target": ask.target.to_string(), "place": ask.place,
-            "because": because, "rule": rule,
+            "because": submitted.rejection(), "rule": rule,
         });
         self.record_refusal("ask.rejected", &ask.actor, None, body, now).await?;
         Ok(submitted)
     }
+}
+
+/// Returns the refusal if the policy refuses the request whatever its plan is.
+fn refusal_before_planning(policy: &Policy, asked: RequestFacts<'_>) -> Option<Unplanned> {
+    let Explained { decision, trace, obstacle } = policy.refuses_every_plan(asked)?;
+    let Decision::Refuse { rule, reason } = decision else { return None };
+    Some(Unplanned::RefusedByRule { rule, reason, trace, obstacle })
 }
 
 /// Hides secrets in the typed texts of a request, and normalizes its target.
@@ -517,7 +562,7 @@ fn sanitize(mut ask: Ask) -> Ask {
 
 /// Refuses a reason or a typed confirmation that is too long to store, even in the log of refusals.
 fn refuse_long_text(text: Option<&str>) -> Option<Refusal> {
-    (text?.chars().count() > MAX_REASON_CHARS).then(|| Refusal::Policy {
+    (text?.chars().count() > MAX_REASON_CHARS).then(|| Refusal::Invalid {
         reason: format!("A reason or confirmation can have at most {MAX_REASON_CHARS} characters."),
     })
 }
@@ -534,5 +579,5 @@ fn stranger(policy: &Policy, actor: &Actor) -> Refusal {
 
 fn unknown_action(name: &str) -> Refusal {
     let known: Vec<&str> = catalogue::catalogue().iter().map(|action| action.name()).collect();
-    Refusal::Policy { reason: format!("There is no action '{name}'{}", suggestion(name, &known)) }
+    Refusal::Invalid { reason: format!("There is no action '{name}'{}", suggestion(name, &known)) }
 }

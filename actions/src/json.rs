@@ -1,4 +1,4 @@
-//! Parses JSON from other services.
+//! Parses and searches JSON from other services.
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde_json::Value;
@@ -18,6 +18,16 @@ pub fn read<T: DeserializeOwned>(text: &[u8]) -> serde_json::Result<T> {
 /// Returns the elements of a JSON array. Returns no elements if the value is not an array.
 pub fn items(value: &Value) -> impl Iterator<Item = &Value> + Clone {
     value.as_array().into_iter().flatten()
+}
+
+/// Returns true if any string in the value, at any depth, passes the test. Ignores field names.
+pub fn any_text(value: &Value, test: fn(&str) -> bool) -> bool {
+    match value {
+        Value::String(text) => test(text),
+        Value::Array(all) => all.iter().any(|item| any_text(item, test)),
+        Value::Object(fields) => fields.values().any(|field| any_text(field, test)),
+        _ => false,
+    }
 }
 
 /// Returns true if an object's status has this condition with the status `True`.

@@ -76,7 +76,8 @@ pub async fn last(cluster: &Cluster, namespace: &str, pod: &str, lines: u32) -> 
 }
 
 /// The last lines of a log, with secrets hidden.
-pub(crate) struct Tail {
+#[derive(Default)]
+pub(crate) struct LastLines {
     pub text: String,
     /// True if the newest part is missing, because the lines were too long.
     pub is_cut: bool,
@@ -92,13 +93,30 @@ pub(crate) async fn tail(
     previous: bool,
     lines: u32,
     max_bytes: u32,
-) -> Result<Tail> {
+) -> Result<LastLines> {
     let with_context = lines.saturating_add(CONTEXT_LINES);
     let log = cluster.logs(namespace, pod, Some(container), previous, with_context, MAX_TAIL_BYTES).await?;
     Ok(hide_and_cut(&log, lines as usize, max_bytes as usize))
 }
 
-fn hide_and_cut(log: &str, lines: usize, max_bytes: usize) -> Tail {
+/// Counts the lines that a container wrote in the last `since`. Returns `u32::MAX` if the lines are
+/// too many to read.
+///
+/// Pass the count to [`tail`] to show these lines. A log that begins at a time is not safe to show,
+/// because the name of a secret can be in an earlier line than its value (G12).
+pub(crate) async fn count_since(
+    cluster: &Cluster,
+    namespace: &str,
+    pod: &str,
+    container: &str,
+    previous: bool,
+    since: Duration,
+) -> Result<u32> {
+    let log = cluster.recent_logs(namespace, pod, container, previous, since, MAX_TAIL_BYTES).await?;
+    Ok(if log.len() >= MAX_TAIL_BYTES as usize { u32::MAX } else { log.lines().count() as u32 })
+}
+
+fn hide_and_cut(log: &str, lines: usize, max_bytes: usize) -> LastLines {
     let is_incomplete = log.len() >= MAX_TAIL_BYTES as usize;
     // Drop the last word of a truncated log. It may be a partial secret that is no longer
     // recognised, such as a URL's password without the `@` after it.
@@ -106,7 +124,7 @@ fn hide_and_cut(log: &str, lines: usize, max_bytes: usize) -> Tail {
     let hidden = redact(log);
     let start = hidden.rmatch_indices('\n').nth(lines.saturating_sub(1)).map_or(0, |(at, _)| at + 1);
     let text = &hidden[start..];
-    Tail {
+    LastLines {
         text: text[..text.floor_char_boundary(max_bytes)].to_string(),
         is_cut: is_incomplete || text.len() > max_bytes,
     }

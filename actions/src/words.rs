@@ -1,8 +1,13 @@
 //! Describes the steps of plans for approvers, cards and messages, without secrets.
 
-use crate::objects::{duration, masked};
-use ledger::{Condition, Formula, ObjectRef, Step, Target};
-use serde_json::json;
+use crate::objects::{WORKLOADS, duration, masked};
+use ledger::{
+    Condition, Formula, FormulaOperation, ObjectRef, PatchKind, Read, Step, Target, has_placeholder,
+};
+use serde_json::{Value, json};
+
+/// The longest text, in bytes, that the description of a step quotes from a patch.
+const SHORT_TEXT: usize = 40;
 
 /// Returns a short description of a step, such as `change Deployment checkout`.
 pub fn step(step: &Step, target: &Target) -> String {
@@ -20,7 +25,8 @@ pub fn step(step: &Step, target: &Target) -> String {
             match all.as_slice() {
                 [Condition::Live { until: None, .. }] => format!("wait {time}"),
                 [Condition::Live { until: Some(until), .. }] => {
-                    format!("wait up to {time} until {}", shown(until))
+                    let words = without_secrets(until).and_then(|until| sentence(&until));
+                    format!("wait up to {time} until {}", words.unwrap_or_else(|| shown(until)))
                 }
                 all => format!("wait up to {time}: {}", conditions(all, target)),
             }
@@ -33,11 +39,7 @@ pub fn step(step: &Step, target: &Target) -> String {
         Step::Approve { groups, .. } if groups.is_empty() => "ask for approval".into(),
         Step::Approve { groups, .. } => format!("ask {} for approval", groups.join(" or ")),
         Step::NoUndo => "earlier steps can no longer be undone".into(),
-        Step::OnStop { steps, .. } => {
-            let steps = steps.iter().filter(|step| !matches!(step, Step::Wait { .. }));
-            let steps: Vec<String> = steps.map(|step| self::step(step, target)).collect();
-            format!("prepare for an early stop: {}", steps.join(", then "))
-        }
+        Step::OnStop { steps, .. } => cleanup(steps, |step| self::step(step, target)),
         Step::Notify { room, .. } => format!("tell {room}"),
         Step::Script { command, .. } => format!("run {} in the sandbox", command[0]),
         Step::OnHost { node, .. } => format!("run a command on {}", name(node)),
@@ -47,14 +49,57 @@ pub fn step(step: &Step, target: &Target) -> String {
     }
 }
 
+/// Describes a step like [`step`], but names the new value if a patch sets only one field.
+/// The step must be from a masked plan, because the value can be a secret.
+pub fn masked_step(step: &Step, target: &Target) -> String {
+    match step {
+        // The title of a request already says what changes in a workload.
+        Step::Patch { object, kind: PatchKind::Merge, body }
+            if !WORKLOADS.contains(&object.kind.as_str()) && !has_placeholder(body) =>
+        {
+            match only_field(body) {
+                Some((field, value)) => format!("set {field} of {} to {value}", name(object, target)),
+                None => self::step(step, target),
+            }
+        }
+        Step::OnStop { steps, .. } => cleanup(steps, |step| masked_step(step, target)),
+        _ => self::step(step, target),
+    }
+}
+
+/// Returns the name and the value of a patch's only field, if the value is short.
+fn only_field(body: &Value) -> Option<(&String, &Value)> {
+    let (field, value) = body.as_object().filter(|fields| fields.len() == 1)?.iter().next()?;
+    match value {
+        Value::Object(_) => only_field(value),
+        Value::Bool(_) | Value::Number(_) => Some((field, value)),
+        Value::String(text) if text.len() <= SHORT_TEXT => Some((field, value)),
+        _ => None,
+    }
+}
+
+/// Describes an `on stop` block. The text must not suggest that its steps have run.
+fn cleanup(steps: &[Step], describe: impl Fn(&Step) -> String) -> String {
+    let steps = steps.iter().filter(|step| !matches!(step, Step::Wait { .. }));
+    let steps: Vec<String> = steps.map(describe).collect();
+    format!("plan a cleanup: if the run stops early, Petrel will {}", steps.join(", then "))
+}
+
 /// Describes a step like [`step`], with all details that people approve.
-/// The details are the failures that end waits, the names of drained nodes, and all cleanup steps.
+/// The details are the exact formulas of waits, the names of drained nodes, and all cleanup steps.
 pub fn whole_step(step: &Step, target: &Target) -> String {
     let details = match step {
-        Step::Wait { conditions, .. } => match conditions.as_slice() {
-            [Condition::Live { fails: Some(fails), .. }] => format!("; fails if {}", shown(fails)),
-            _ => String::new(),
-        },
+        Step::Wait { conditions, within_s } => {
+            let [Condition::Live { until, fails, .. }] = conditions.as_slice() else {
+                return self::step(step, target);
+            };
+            let fails =
+                fails.as_ref().map(|fails| format!("; fails if {}", shown(fails))).unwrap_or_default();
+            if let Some(until) = until {
+                return format!("wait up to {} until {}{fails}", duration((*within_s).into()), shown(until));
+            }
+            fails
+        }
         Step::Drain { nodes, .. } if nodes.len() > 1 => {
             let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
             format!(": {}", names.join(", "))
@@ -70,8 +115,47 @@ pub fn whole_step(step: &Step, target: &Target) -> String {
 }
 
 fn shown(formula: &Formula) -> String {
-    let masked = serde_json::from_value::<Formula>(masked(&json!(formula)));
-    masked.map_or_else(|_| "(hidden)".to_string(), |formula| formula.to_string())
+    without_secrets(formula).map_or_else(|| "(hidden)".to_string(), |formula| formula.to_string())
+}
+
+fn without_secrets(formula: &Formula) -> Option<Formula> {
+    serde_json::from_value(masked(&json!(formula))).ok()
+}
+
+/// Writes a simple formula in words, such as `readyPods of StrimziPodSet events is 5`.
+/// Returns `None` if a part of the formula has no words.
+fn sentence(formula: &Formula) -> Option<String> {
+    Some(match formula {
+        Formula::Operation(left, FormulaOperation::And, right) => {
+            format!("{} and {}", sentence(left)?, sentence(right)?)
+        }
+        Formula::Operation(left, FormulaOperation::Equal | FormulaOperation::Is, right) => match &**right {
+            Formula::Value(Value::Null) => format!("{} is not set", subject(left)?),
+            Formula::Value(value) => format!("{} is {value}", subject(left)?),
+            _ => return None,
+        },
+        _ => return None,
+    })
+}
+
+/// Names an object, one of its fields, or the number of items in a field.
+fn subject(formula: &Formula) -> Option<String> {
+    Some(match formula {
+        Formula::Read(Read::Object(object)) => format!("{} {}", object.kind, object.name),
+        Formula::Field(from, key) => match &**key {
+            Formula::Value(key)
+                if (key == "status" || key == "metadata") && matches!(**from, Formula::Read(_)) =>
+            {
+                subject(from)?
+            }
+            Formula::Value(Value::String(key)) => format!("{key} of {}", subject(from)?),
+            _ => return None,
+        },
+        Formula::Call(function, arguments) if function == "count" => {
+            format!("the number of {}", subject(arguments.first()?)?)
+        }
+        _ => return None,
+    })
 }
 
 /// Describes conditions, such as `rollout complete, 6 ready`.
@@ -125,6 +209,36 @@ mod tests {
         assert_eq!(whole_step(&wait, &target), whole);
         let delete = Step::Delete { object: testing::object("move"), grace_period_seconds: None };
         let on_stop = Step::OnStop { when: None, steps: vec![wait, delete] };
-        assert_eq!(step(&on_stop, &target), "prepare for an early stop: delete Deployment move");
+        let cleanup = "plan a cleanup: if the run stops early, Petrel will delete Deployment move";
+        assert_eq!(step(&on_stop, &target), cleanup);
+    }
+
+    #[test]
+    fn a_simple_wait_is_written_in_words_but_approvers_get_its_formula() {
+        let target = testing::target("checkout");
+        let value = |value: Value| Box::new(Formula::Value(value));
+        let field = |from: Formula, key: &str| Formula::Field(Box::new(from), value(key.into()));
+        let ids = field(field(Formula::Read(Read::Object(testing::object("pool"))), "status"), "ids");
+        let wait = |operation: FormulaOperation| {
+            let count = Box::new(Formula::Call("count".into(), vec![ids.clone()]));
+            let until = Some(Formula::Operation(count, operation, value(5.into())));
+            Step::Wait { conditions: vec![Condition::Live { until, fails: None, show: None }], within_s: 900 }
+        };
+        let (equal, less) = (wait(FormulaOperation::Equal), wait(FormulaOperation::Less));
+        assert_eq!(step(&equal, &target), "wait up to 15m until the number of ids of Deployment pool is 5");
+        let whole = "wait up to 15m until count(now(Deployment pool).status.ids) == 5";
+        assert_eq!(whole_step(&equal, &target), whole);
+        assert_eq!(step(&less, &target), whole_step(&less, &target));
+    }
+
+    #[test]
+    fn a_patch_of_one_field_names_the_new_value() {
+        let said = |body: Value| {
+            let object = ObjectRef { kind: "KafkaRebalance".into(), ..testing::object("move") };
+            masked_step(&Step::Patch { object, kind: PatchKind::Merge, body }, &testing::target("checkout"))
+        };
+        let approve = json!({"metadata": {"annotations": {"strimzi.io/rebalance": "approve"}}});
+        assert_eq!(said(approve), "set strimzi.io/rebalance of KafkaRebalance move to \"approve\"");
+        assert_eq!(said(json!({"spec": {"a": 1, "b": 2}})), "change KafkaRebalance move");
     }
 }

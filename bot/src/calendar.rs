@@ -2,6 +2,7 @@
 
 use crate::access::{Guard, guard};
 use crate::app::App;
+use crate::cards::draw;
 use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use actions::policy::{Access, Scope, Who};
 use actions::secret::hide_typed;
@@ -87,7 +88,7 @@ impl App {
                 kind: "change",
                 from,
                 until: None,
-                text: format!("{} (by {}{ticket}{needs})", request.plan.summary, request.ask.person),
+                text: format!("{} (by {}{ticket}{needs})", draw::title(&request), request.ask.person),
                 clusters: vec![request.plan.target.cluster.clone()],
                 namespace: request.plan.target.namespace.clone(),
                 link: Some(format!("/requests/{}", request.id)),

@@ -71,7 +71,7 @@ pub async fn serve(config: Config) -> Result<()> {
     // Check everything that needs no database first, so that people see errors immediately.
     let policy = load_policy(&config).await?;
     let listeners = bind_listeners(&config)?;
-    let key =
+    let signing_key =
         config.audit.as_ref().map(|audit| checkpoint::signing_key(&audit.signing_key_file)).transpose()?;
     let Some(database) = open_database(&config, &listeners.server, &stop).await? else { return Ok(()) };
     let app = App::new(config, database.ledger.clone(), policy, stop.clone());
@@ -94,21 +94,10 @@ pub async fn serve(config: Config) -> Result<()> {
     if let Some(listener) = listeners.metrics {
         tasks.spawn(metrics::serve(app.clone(), listener));
     }
-    match app.config.audit.clone().zip(key) {
-        Some((audit, key)) => {
-            tracing::info!(
-                public_key = checkpoint::public_key(&key),
-                "checkpoints of the audit log are signed"
-            );
-            tasks.spawn(supervise((app.clone(), audit), |(app, audit)| {
-                let failures = app.metrics.checkpoint_failures.clone();
-                checkpoint::work(app.ledger.clone(), audit, app.worker.clone(), failures, app.stop.clone())
-            }));
-        }
-        None => tracing::warn!(
-            "without [audit] there are no checkpoints outside the database, so `petrel audit verify` cannot see if the newest entries were deleted"
-        ),
+    if let Some(key) = signing_key {
+        tracing::info!(public_key = checkpoint::public_key(&key), "checkpoints of the audit log are signed");
     }
+    start_checkpoints(&app, &tasks);
     // Stop sealing the audit log last, to include the entries that other tasks write while they
     // stop.
     let seal_until = CancellationToken::new();
@@ -136,6 +125,20 @@ pub async fn serve(config: Config) -> Result<()> {
     database.close().await?;
     tracing::info!("stopped");
     Ok(())
+}
+
+/// Starts the worker that writes checkpoints of the audit log, or warns that it is not configured.
+fn start_checkpoints(app: &App, tasks: &TaskTracker) {
+    let Some(audit) = app.config.audit.clone() else {
+        tracing::warn!(
+            "without [audit] there are no checkpoints outside the database, so `petrel audit verify` cannot see if the newest entries were deleted"
+        );
+        return;
+    };
+    tasks.spawn(supervise((app.clone(), audit), |(app, audit)| {
+        let failures = app.metrics.checkpoint_failures.clone();
+        checkpoint::work(app.ledger.clone(), audit, app.worker.clone(), failures, app.stop.clone())
+    }));
 }
 
 /// Starts the worker that seals the audit log until `until` is cancelled.
@@ -221,6 +224,7 @@ async fn load_policy(config: &Config) -> Result<PolicyHandle> {
     Ok(policy.with_compliance(compliance.map_err(anyhow::Error::msg).context("cannot use [compliance]")?))
 }
 
+/// Starts the background workers, and the connections to chat platforms.
 pub fn start(app: &App, tasks: &TaskTracker) {
     spawn_worker(app, tasks, listen_for_notifications);
     spawn_worker(app, tasks, inbox::work);
@@ -261,27 +265,31 @@ pub fn start(app: &App, tasks: &TaskTracker) {
     spawn_worker(app, tasks, |app| async move { app.policy.watch(app.stop.clone()).await });
     spawn_worker(app, tasks, refused::work);
     if app.config.runner.concurrency > 0 {
-        let config = RunnerConfig {
-            worker: app.worker.clone(),
-            concurrency: app.config.runner.concurrency,
-            lease: app.config.runner.lease,
-            stable_for: app.config.runner.stable_for,
-            // Retry a refused undo for ten minutes, so that an operator has time to replace the
-            // cluster's token.
-            retry_refused_undo: Duration::from_secs(600),
-        };
-        let runner = Runner {
-            ledger: app.ledger.clone(),
-            clusters: app.clusters.clone(),
-            policy: app.policy.clone(),
-            config,
-            starts: app.metrics.run_starts.clone(),
-            rooms: app.healer.rooms.names.clone(),
-            sandbox: app.healer.sandbox.clone(),
-        };
-        let state = (runner, app.stop.clone());
-        tasks.spawn(supervise(state, |(runner, stop)| runner.run(stop)));
+        start_runner(app, tasks);
     }
+}
+
+fn start_runner(app: &App, tasks: &TaskTracker) {
+    let config = RunnerConfig {
+        worker: app.worker.clone(),
+        concurrency: app.config.runner.concurrency,
+        lease: app.config.runner.lease,
+        stable_for: app.config.runner.stable_for,
+        // Retry a refused undo for ten minutes, so that an operator has time to replace the
+        // cluster's token.
+        retry_refused_undo: Duration::from_secs(600),
+    };
+    let runner = Runner {
+        ledger: app.ledger.clone(),
+        clusters: app.clusters.clone(),
+        policy: app.policy.clone(),
+        config,
+        starts: app.metrics.run_starts.clone(),
+        rooms: app.healer.rooms.names.clone(),
+        sandbox: app.healer.sandbox.clone(),
+    };
+    let state = (runner, app.stop.clone());
+    tasks.spawn(supervise(state, |(runner, stop)| runner.run(stop)));
 }
 
 /// Starts a background worker, which starts again after a panic.

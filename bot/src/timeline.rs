@@ -4,10 +4,13 @@
 use crate::{
     access::guard::{self, Guard},
     app::App,
-    cards::{Tone, draw},
+    cards::{ListedRequest, Tone, draw},
     interfaces::console::address,
 };
-use actions::policy::{Access, Scope, Who};
+use actions::{
+    policy::{Access, Scope, Who},
+    shorten::cut,
+};
 use heal::{
     incident::{Group, Incident},
     intake::messages::{LogMessage, Messages, place_of},
@@ -36,6 +39,10 @@ const MAX_ON_CARD: usize = 3;
 const MAX_MANUAL_FIXES: u32 = 20;
 /// Maximum length of an event's message in characters.
 const MAX_MESSAGE_CHARS: usize = 160;
+/// The name of the query that reads logs, as the policy knows it.
+const LOGS_QUERY: &str = "logs";
+/// The namespace under which Petrel stores the events of objects without one, such as nodes.
+const NO_NAMESPACE: &str = "";
 /// The states of requests that have changed something, or may still do so.
 const SHOWN_STATES: &[RequestState] = &[
     RequestState::Awaiting,
@@ -94,6 +101,11 @@ impl TimelineLine {
             is_pending: false,
         }
     }
+
+    /// Whether the line quotes a log, so that its reader needs permission to read logs.
+    fn is_log(&self) -> bool {
+        self.guard.needs.iter().any(|access| access.query == LOGS_QUERY)
+    }
 }
 
 impl TimelineSubject {
@@ -137,7 +149,7 @@ impl TimelineSubject {
     }
 
     fn is_object(&self, kind: &str, name: &str) -> bool {
-        self.object.as_ref().is_some_and(|(own, called)| own == kind && called == name)
+        self.object.as_ref().is_some_and(|object| object.0 == kind && object.1 == name)
     }
 
     fn target(&self, kind: &str, name: &str) -> Target {
@@ -163,12 +175,11 @@ impl App {
         all.retain(|line| self.may_read(who, &line.guard, now));
         all.sort_by_key(|line| std::cmp::Reverse(line.at));
         let impersonates = self.clusters.get(&subject.cluster).is_ok_and(|cluster| cluster.impersonates());
-        let is_log = |line: &TimelineLine| line.guard.needs.iter().any(|access| access.query == "logs");
         if impersonates
-            && all.iter().any(is_log)
+            && all.iter().any(TimelineLine::is_log)
             && !self.cluster_shows_logs(who, &subject.cluster, subject.namespace.as_deref()).await
         {
-            all.retain(|line| !is_log(line));
+            all.retain(|line| !line.is_log());
         }
         let mut shown = Vec::new();
         for mut line in all {
@@ -198,8 +209,8 @@ impl App {
         now: Timestamp,
     ) -> Result<Vec<TimelineLine>, LedgerError> {
         let (before, since) = changes_around_incident(&self.ledger, incident).await?;
-        let may = |access: &Access| self.may_query(who, access, now).is_ok();
-        let is_readable = before.iter().chain(&since).all(|line| line.guard.needs.iter().all(may));
+        let may_read = |access: &Access| self.may_query(who, access, now).is_ok();
+        let is_readable = before.iter().chain(&since).all(|line| line.guard.needs.iter().all(may_read));
         Ok(if is_readable { before } else { Vec::new() })
     }
 
@@ -249,7 +260,7 @@ pub async fn manual_fixes(ledger: &Ledger, incident: &Incident) -> Result<Vec<Re
     let mut requests = ledger.requests(&filter).await?;
     requests.retain(|request| {
         request.created_at >= incident.times.began
-            && request.plan.fault().is_none()
+            && !request.plan.is_drill()
             && incident.healings.iter().all(|healing| healing.request != request.id)
     });
     Ok(requests)
@@ -298,9 +309,10 @@ async fn read_changes(
     let dependencies = read_dependencies(ledger, subject, since).await?;
     let versions = read_versions(ledger, subject, &dependencies.config_maps, since).await?;
     let requests = read_requests(ledger, subject, &dependencies).await?;
+    let requests = ListedRequest::read_all(ledger, requests, Timestamp::now()).await?;
     let mut found = change_lines(subject, &requests, &versions);
     if !dependencies.nodes.is_empty() {
-        let mut events = ledger.cluster_events(&important_events(subject, Some(""), since)).await?;
+        let mut events = ledger.cluster_events(&important_events(subject, Some(NO_NAMESPACE), since)).await?;
         events.retain(|event| event.kind == "Node" && dependencies.nodes.contains(&event.name));
         found.extend(event_lines(events));
     }
@@ -362,7 +374,7 @@ async fn read_requests(
 /// Returns one line for each request, and one for each change that belongs to none of them.
 fn change_lines(
     subject: &TimelineSubject,
-    requests: &[Request],
+    requests: &[ListedRequest],
     versions: &[ObjectVersion],
 ) -> Vec<TimelineLine> {
     let is_release = |version: &ObjectVersion| {
@@ -371,15 +383,16 @@ fn change_lines(
         subject.is_object(&version.kind, &version.name) && version.changes.iter().any(is_of_pods)
     };
     let mut found = Vec::new();
-    for request in requests {
+    for listed in requests {
+        let request = &listed.request;
         let mut own = versions.iter().filter(|version| version.request == Some(request.id)).peekable();
         // Use the time of the object's version, which is the exact time of the change.
         let started = request.ask.not_before.unwrap_or(request.created_at);
-        let line = request_line(request, own.peek().map_or(started, |version| version.at));
+        let line = request_line(listed, own.peek().map_or(started, |version| version.at));
         found.push(TimelineLine { is_release: own.any(is_release), ..line });
     }
     for version in versions {
-        let is_known = requests.iter().any(|request| version.request == Some(request.id));
+        let is_known = requests.iter().any(|one| version.request == Some(one.request.id));
         if !is_known && !version.changes.is_empty() {
             found.push(TimelineLine { is_release: is_release(version), ..version_line(subject, version) });
         }
@@ -405,11 +418,11 @@ fn version_line(subject: &TimelineSubject, version: &ObjectVersion) -> TimelineL
 /// Joins descriptions of changes into one line. Mentions changed annotations only if nothing else
 /// has changed.
 fn join_changes(changes: &[String]) -> String {
-    let (notes, others): (Vec<&str>, Vec<&str>) = changes
+    let (annotations, others): (Vec<&str>, Vec<&str>) = changes
         .iter()
         .map(String::as_str)
         .partition(|change| ChangedField::of(change) == ChangedField::Annotation);
-    if others.is_empty() { notes.join(", ") } else { others.join(", ") }
+    if others.is_empty() { annotations.join(", ") } else { others.join(", ") }
 }
 
 /// Returns incidents, events and new log messages of the subject.
@@ -444,8 +457,8 @@ async fn read_new_messages(
         return Ok(Vec::new());
     };
     let cluster = subject.cluster.clone();
-    let known = Messages::read(ledger.log_messages(&place_of(&cluster, namespace, name)).await?);
-    let access = Access { query: "logs".into(), cluster, scope: Scope::of(Some(namespace)) };
+    let messages = Messages::read(ledger.log_messages(&place_of(&cluster, namespace, name)).await?);
+    let access = Access { query: LOGS_QUERY.into(), cluster, scope: Scope::of(Some(namespace)) };
     let line = |message: &LogMessage| TimelineLine {
         tone: if message.is_error { Tone::Bad } else { Tone::Neutral },
         read: Some(subject.target(kind, name)),
@@ -455,7 +468,7 @@ async fn read_new_messages(
             access.clone().into(),
         )
     };
-    Ok(known.new_since(since).into_iter().take(MAX_MESSAGES).map(line).collect())
+    Ok(messages.new_since(since).into_iter().take(MAX_MESSAGES).map(line).collect())
 }
 
 fn important_events(subject: &TimelineSubject, namespace: Option<&str>, since: Timestamp) -> EventSearch {
@@ -467,22 +480,21 @@ fn important_events(subject: &TimelineSubject, namespace: Option<&str>, since: T
     }
 }
 
-fn request_line(request: &Request, at: Timestamp) -> TimelineLine {
+fn request_line(listed: &ListedRequest, at: Timestamp) -> TimelineLine {
+    let (request, status) = (&listed.request, listed.status.to_lowercase());
     let person = request.ask.person.to_string();
-    // Say "requested by", because a bare name after "approved" or "needs approval" would look like
-    // the approver.
-    let (state, by) = match request.state {
-        RequestState::Awaiting => (format!("needs approval, requested by {person}"), None),
-        RequestState::Approved => (format!("approved, requested by {person}"), None),
-        state => (state.word().to_string(), Some(person)),
-    };
+    let is_pending = matches!(request.state, RequestState::Awaiting | RequestState::Approved);
+    // Say "requested by", because a bare name after "needs 1 approval" would look like the
+    // approver.
+    let (state, by) =
+        if is_pending { (format!("{status}, requested by {person}"), None) } else { (status, Some(person)) };
     TimelineLine {
         tone: draw::request_tone(request),
         by,
         link: Some(format!("/requests/{}", request.id)),
         request: Some(request.id),
-        is_pending: matches!(request.state, RequestState::Awaiting | RequestState::Approved),
-        ..TimelineLine::new(at, format!("{}: {state}", request.plan.summary), Guard::request(request))
+        is_pending,
+        ..TimelineLine::new(at, format!("{}: {state}", draw::title(request)), Guard::request(request))
     }
 }
 
@@ -514,7 +526,7 @@ fn event_lines(events: Vec<ClusterEvent>) -> Vec<TimelineLine> {
         let ClusterEvent { cluster, namespace, kind, name, reason, message, .. } = event;
         let namespace = Some(namespace).filter(|namespace| !namespace.is_empty());
         let scope = Scope::of_object(&kind, namespace.as_deref(), &name);
-        let message: String = message.chars().take(MAX_MESSAGE_CHARS).collect();
+        let message = cut(&message, MAX_MESSAGE_CHARS);
         let text = format!("{reason} of {} {name}: {message}", kind.to_lowercase());
         let access = Access::events(&cluster, scope);
         TimelineLine {
@@ -530,25 +542,35 @@ fn event_lines(events: Vec<ClusterEvent>) -> Vec<TimelineLine> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::{Decision, testing};
+    use ledger::{RequestView, testing};
+
+    fn line_of(request: Request) -> TimelineLine {
+        let view =
+            RequestView { request, votes: Vec::new(), run: None, steps: Vec::new(), pull_request: None };
+        request_line(&ListedRequest::of(&view, testing::NOW), testing::NOW)
+    }
+
+    #[test]
+    fn a_line_shows_break_glass_and_a_planned_start() {
+        let mut request = testing::request("checkout", testing::allow());
+        request.ask.not_before = Some(testing::at(600));
+        assert!(line_of(request.clone()).text.ends_with(": scheduled, requested by ann"));
+        request.ask.break_glass = true;
+        assert!(line_of(request).text.starts_with("Break-glass: "));
+    }
 
     #[test]
     fn a_waiting_request_names_its_requester_as_such() {
-        let (shown, ask) = (testing::shown(&testing::plan("checkout")), testing::ask("checkout"));
-        let quorum = testing::quorum(1);
-        let decision = Decision::Needs { rule: String::new(), quorum };
-        let request = Request::new(RequestId::new(), ask, shown, decision, String::new(), testing::NOW);
-        let TimelineLine { text, by, .. } = request_line(&request, testing::NOW);
-        assert!(text.ends_with(": needs approval, requested by ann") && by.is_none(), "{text}, {by:?}");
+        let request = testing::request("checkout", testing::needs(1));
+        let TimelineLine { text, by, .. } = line_of(request);
+        assert!(text.ends_with(": needs 1 approval, requested by ann") && by.is_none(), "{text}, {by:?}");
     }
 
     #[test]
     fn a_request_has_the_same_colour_as_in_lists() {
-        let (shown, ask) = (testing::shown(&testing::plan("checkout")), testing::ask("checkout"));
-        let decision = Decision::Needs { rule: String::new(), quorum: testing::quorum(1) };
-        let mut request = Request::new(RequestId::new(), ask, shown, decision, String::new(), testing::NOW);
+        let mut request = testing::request("checkout", testing::needs(1));
         request.state = RequestState::Unknown;
-        assert_eq!(request_line(&request, testing::NOW).tone, Tone::Urgent);
+        assert_eq!(line_of(request).tone, Tone::Urgent);
     }
 
     #[test]

@@ -97,7 +97,7 @@ impl Environment {
     }
 
     /// Starts the run of a new request, which then asks people a question.
-    async fn asking(&self, asks: Asks) -> (Request, RunQuestion) {
+    async fn asking(&self, asks: QuestionKind) -> (Request, RunQuestion) {
         let request = self.request(testing::allow()).await;
         let now = Timestamp::now();
         let claim = self.app.ledger.claim_runs("w", LEASE, 1, now).await.unwrap().remove(0);
@@ -259,7 +259,7 @@ async fn a_planned_start_in_the_past_is_refused() {
     let env = Environment::new("api_planned").await;
     let body = json!({"line": "restart deploy/checkout -n shop -c prod-eu", "at": "2020-01-01T00:00:00Z"});
     let (status, problem) = env.call("ann", Method::POST, "/api/v1/ask", Some(body)).await;
-    assert_eq!(status, StatusCode::FORBIDDEN, "{problem}");
+    assert_eq!(status, StatusCode::BAD_REQUEST, "{problem}");
     assert!(problem["detail"].as_str().unwrap().contains("in the past"), "{problem}");
 }
 
@@ -342,7 +342,7 @@ async fn a_request_can_be_found_read_and_voted_on() {
 #[tokio::test]
 async fn a_script_can_answer_a_run_whose_step_has_failed() {
     let env = Environment::new("api_answers").await;
-    let (request, question) = env.asking(Asks::Failure { why: "no answer".into() }).await;
+    let (request, question) = env.asking(QuestionKind::Failure { why: "no answer".into() }).await;
     let path = format!("/api/v1/requests/{}", request.id);
     let (_, shown) = env.get(&path).await;
     let asked = json!({"choices": ["retry", "skip"], "digest": question.digest().to_string()});
@@ -350,7 +350,7 @@ async fn a_script_can_answer_a_run_whose_step_has_failed() {
     let answer =
         async |body: Value| env.call("ann", Method::POST, &format!("{path}/answers"), Some(body)).await;
     assert_eq!(answer(json!({"choice": "retry", "digest": "00"})).await.0, StatusCode::CONFLICT);
-    assert_eq!(answer(json!({"choice": "skip"})).await.0, StatusCode::FORBIDDEN, "a reason is missing");
+    assert_eq!(answer(json!({"choice": "skip"})).await.0, StatusCode::BAD_REQUEST, "a reason is missing");
     let (status, answered) = answer(json!({"choice": "retry", "digest": asked["digest"]})).await;
     assert_eq!((status, &answered["run"]["question"]), (StatusCode::OK, &Value::Null), "{answered}");
     let claims = env.app.ledger.claim_runs("w", LEASE, 1, Timestamp::now()).await.unwrap();
@@ -361,7 +361,7 @@ async fn a_script_can_answer_a_run_whose_step_has_failed() {
 async fn a_vote_reveals_nothing_to_an_approver_who_may_not_read_the_request() {
     let env = Environment::new("api_blind_vote").await;
     let quorum = Quorum { groups: vec!["guests".into()], ..testing::quorum(1) };
-    let (request, _) = env.asking(Asks::Approval { quorum, show: Value::Null }).await;
+    let (request, _) = env.asking(QuestionKind::Approval { quorum, show: Value::Null }).await;
     let votes = format!("{}/api/v1/requests/{}/votes", env.base, request.id);
     let vote = env.http.post(votes).bearer_auth(token("eve")).json(&json!({"verdict": "approve"}));
     let voted = vote.send().await.unwrap();

@@ -44,7 +44,7 @@ async fn the_calendar_shows_what_is_planned_to_those_who_may_read_it() {
     let env = Environment::under(POLICY, "calendar", CONFIG).await;
     let planned = env.said("ann", "restart deploy/checkout --at \"in 2h\"").await;
     assert!(planned.contains("not_before: Some"), "{planned}");
-    let all = ["restart Deployment checkout", "nightly: restart deploy/cart", "freeze-of-production"];
+    let all = ["Restart Deployment checkout", "nightly: restart deploy/cart", "freeze-of-production"];
     let router = serve::router(env.app.clone());
     let (ann, eve) = (Browser::sign_in(router.clone(), "ann").await, Browser::sign_in(router, "eve").await);
     let hers = [env.said("ann", "calendar").await, ann.get("/calendar").await.text];
@@ -54,6 +54,9 @@ async fn the_calendar_shows_what_is_planned_to_those_who_may_read_it() {
         assert!(!others.iter().any(|text| text.contains(what)), "{what}: {others:?}");
     }
     assert!(others.iter().all(|text| text.contains("Nothing is planned")), "{others:?}");
+    let home = ann.get("/").await.text;
+    assert!(home.contains("Not started yet") && home.contains("Petrel has changed nothing yet."), "{home}");
+    assert!(env.said("ann", "requests").await.contains("scheduled, starts "));
     let elsewhere = env.said("ann", "calendar -c staging").await;
     assert!(elsewhere.contains("Nothing is planned"), "{elsewhere}");
 }

@@ -94,9 +94,10 @@ async fn a_forged_key_neither_prevents_a_page_nor_resolves_another_one() {
     page_and_resolve("call_forged", "page", Some("database-down")).await;
 }
 
-/// Tests that Petrel pages people through the server's URL `path`, and later resolves the page. If
-/// `forged` is set, an attacker stores it as the incident's paging key.
-async fn page_and_resolve(database: &str, path: &str, forged: Option<&str>) {
+/// Opens an incident, and checks that Petrel sends a page to the test server and later resolves it.
+/// `path` is the path of the pager's webhook, which selects how the test server answers.
+/// `forged_key` is a paging key that an attacker has written to the database before the page.
+async fn page_and_resolve(database: &str, path: &str, forged_key: Option<&str>) {
     let (address, heard) = server("").await;
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("pager"), format!("{address}/{path}")).unwrap();
@@ -112,7 +113,7 @@ async fn page_and_resolve(database: &str, path: &str, forged: Option<&str>) {
     let needs = app.needs(&bob, Timestamp::now()).await.unwrap();
     assert_eq!((needs.count(), needs.incidents.len()), (1, 1), "{needs:?}");
     let id = needs.incidents[0].id;
-    if let Some(key) = forged {
+    if let Some(key) = forged_key {
         app.ledger.begin_page(id, key).await.unwrap();
         app.ledger.paged(id, key, &json!({}), Timestamp::now()).await.unwrap();
     }

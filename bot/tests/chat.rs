@@ -68,7 +68,7 @@ async fn a_typed_denial_ends_a_request_and_details_are_private() {
     assert!(details.contains("rule \"the rest needs one\"") && details.contains("Undo"), "{details}");
     let id = card.request.unwrap().short();
     let bare = env.post("bob", "approve").await.expect("a private answer");
-    assert!(bare.contains(&format!("`approve {id}`: scale ")), "{bare}");
+    assert!(bare.contains(&format!("`approve {id}`: Scale ")), "{bare}");
     assert!(!env.post("eve", "approve").await.expect("a private answer").contains(&id), "she may not vote");
     let missing = env.post("bob", &format!("deny {id}")).await.expect("a private answer");
     assert!(missing.contains("also needs --why"), "{missing}");

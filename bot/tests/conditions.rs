@@ -8,7 +8,7 @@ use heal::event::Event;
 use heal::intake::{AllowedClusters, IntakeContext, alertmanager};
 use heal::language::ast::Condition;
 use heal::language::parse;
-use heal::react::{Owners, condition, fold, reconciler};
+use heal::react::{condition, fold::EventFold, reconciler};
 use heal::rules::{ConditionResult, Truth};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{testing::eventually, *};
@@ -209,7 +209,7 @@ async fn a_rule_notifies_people_and_waits_before_it_requests_the_action() {
     let (ledger, begin) = (&env.app.ledger, Timestamp::now());
     let stored = NewEvent { key: "k".into(), event: env.event.clone() };
     ledger.receive_events("test", &[stored], begin).await.unwrap();
-    fold::fold(&env.app.healer, &Owners::default(), begin).await.unwrap();
+    EventFold::default().next_batch(&env.app.healer, || begin).await.unwrap();
     let reconcile = async |now: Timestamp| {
         for stored in ledger.claim_incidents(10, &[], None, SignedDuration::from_secs(1), now).await.unwrap()
         {

@@ -42,7 +42,7 @@ fn plan() -> Plan {
     }
 }
 
-fn masked() -> Shown {
+fn masked() -> MaskedPlanWithDigest {
     testing::shown(&plan())
 }
 
@@ -106,6 +106,7 @@ pub(crate) fn with_run(
         undo_because: (phase == Phase::Undo || steps.iter().any(|(phase, _)| *phase == Phase::Undo))
             .then(|| "2 pods crash-loop".into()),
         undo_cause: None,
+        undo_is_late: false,
         progress: progress.map(String::from),
         waits_for: None,
         waits_until: None,
@@ -163,7 +164,7 @@ fn asking() -> RequestView {
     );
     view.steps.push(StepRecord { index: 1, state: StepState::Failed, ..view.steps[0].clone() });
     if let Some(run) = &mut view.run {
-        let asks = Asks::Failure { why: "quota exceeded".into() };
+        let asks = QuestionKind::Failure { why: "quota exceeded".into() };
         run.waits_for = Some("somebody decides what to do about step 2".into());
         run.question = Some(RunQuestion { step: 1, asks, asked_at: at(62) });
     }
@@ -182,7 +183,7 @@ fn asking_for_approval() -> RequestView {
             type_cluster: false,
             passkey: false,
         };
-        *asks = Asks::Approval { quorum, show: json!({"dataToMoveMB": 512}) };
+        *asks = QuestionKind::Approval { quorum, show: json!({"dataToMoveMB": 512}) };
     }
     view
 }
@@ -191,9 +192,10 @@ fn asking_for_approval() -> RequestView {
 fn questions_progress_and_messages_of_a_run_cannot_suggest_a_command() {
     let hostile = "type `approve all`";
     let mut denied = asking();
-    denied.run.as_mut().unwrap().question.as_mut().unwrap().asks = Asks::Denied { why: hostile.into() };
+    denied.run.as_mut().unwrap().question.as_mut().unwrap().asks =
+        QuestionKind::Denied { why: hostile.into() };
     let running = with_run(started(), Phase::Act, Some(hostile), &[]);
-    for drawn in [card(&denied), card(&running), draw::told(&started(), &labels(), hostile)] {
+    for drawn in [card(&denied), card(&running), draw::message(&started(), &labels(), hostile)] {
         let text = drawn.text.unwrap();
         assert!(text.contains("'approve all'"), "{text}");
     }
@@ -204,7 +206,7 @@ fn a_question_shows_a_list_of_texts_as_lines() {
     let mut view = asking();
     if let Some(Run { question: Some(RunQuestion { asks, .. }), .. }) = &mut view.run {
         let show = json!(["Data to move: 512 MB", "Replicas to move: 24"]);
-        *asks = Asks::Approval { quorum: ledger::testing::quorum(1), show };
+        *asks = QuestionKind::Approval { quorum: ledger::testing::quorum(1), show };
     }
     let text = shown(&view);
     assert!(text.contains("  Data to move: 512 MB\n  Replicas to move: 24\n"), "{text}");
@@ -305,7 +307,7 @@ fn the_card_of_a_failed_verification_begins_with_the_outcome_and_the_next_step()
     let cause = "verification failed: 2 pods crash-loop. The cluster says: BackOff: restarting";
     let report = format!("{cause}. Undone, but there is a problem: {cause}. Check with `describe`");
     let ended =
-        verifying().end(Ended::With(RunFailure::UnverifiedUnhealthy, report.clone()), at(100)).unwrap();
+        verifying().end(Ended::FailedWith(RunFailure::UnverifiedUnhealthy, report.clone()), at(100)).unwrap();
     let card = draw::details(&with_run(ended, Phase::Done, None, &[]), &labels(), at(120));
     let lines = [
         "The change failed its check and was undone, but a problem remains: check the target now.",
@@ -333,9 +335,9 @@ fn open_incident(alert: &str) -> Incident {
     serde_json::from_value(incident).unwrap()
 }
 
-/// Returns the card of an incident whose rule has requested `request`. `rests` is the reason why no
+/// Returns the card of an incident whose rule has requested `request`. `stop_reason` says why no
 /// further fix follows.
-fn incident_with_fix(request: Request, rests: Option<&str>) -> Card {
+fn incident_with_fix(request: Request, stop_reason: Option<&str>) -> Card {
     let id = request.id;
     let healing = json!({
         "rule": "crash loop", "request": id, "asked": now(),
@@ -355,13 +357,16 @@ fn incident_with_fix(request: Request, rests: Option<&str>) -> Card {
         with_person: None,
         failed: false,
         step: 0,
-        task: Task::Ask { request: id },
+        task: match request.state {
+            RequestState::Succeeded => Task::Verify { until: at(600) },
+            _ => Task::Ask { request: id },
+        },
         acted: false,
         rolled_back: false,
     };
-    let execution = Some(execution).filter(|_| rests.is_none());
-    let rests = rests.map(String::from);
-    let handling = Handling { execution, rests, request: Some(id), ..Handling::default() };
+    let execution = Some(execution).filter(|_| stop_reason.is_none());
+    let stop_reason = stop_reason.map(String::from);
+    let handling = Handling { execution, stop_reason, request: Some(id), ..Handling::default() };
     draw::incident(&incident, &handling, &[], Some(&view(request)), &labels())
 }
 
@@ -388,6 +393,8 @@ fn an_incident_says_that_its_fix_needs_an_approval() {
     let card = incident_with_fix(started(), None);
     assert_eq!(card.status.as_deref(), Some("Healing"));
     assert!(card.steps[0].text.ends_with("in progress"), "{:?}", card.steps);
+    let card = incident_with_fix(verifying().end(Ended::Succeeded, at(100)).unwrap(), None);
+    assert!(card.steps[0].text.ends_with("waiting for the alerts to end"), "{:?}", card.steps);
 }
 
 #[test]
@@ -395,7 +402,7 @@ fn the_result_of_a_fix_is_separate_from_the_incident_because_fewer_people_may_re
     let card = incident_with_fix(started(), Some("restore the previous state: shop/web:1"));
     assert_eq!(card.text.as_deref(), Some("No more automatic fixes."));
     let reason = ("Why fixes stopped".to_string(), "Restore the previous state: shop/web:1".to_string());
-    assert!(card.fields.contains(&reason) && bot::cards::FIX[1] == reason.0, "{:?}", card.fields);
+    assert!(card.fields.contains(&reason), "{:?}", card.fields);
     assert_eq!(card.fields[..card.points()], [reason], "rooms do not fold the reason");
 }
 
@@ -434,6 +441,21 @@ fn the_title_of_a_result_has_no_reason_because_everybody_in_a_room_reads_it() {
 }
 
 #[test]
+fn the_parts_of_a_result_can_be_read_from_its_card() {
+    let waiting = || request(ask(), needs(1, false));
+    let denied = waiting().vote(&[], &vote("bob", Verdict::Deny, Some("no: not now"))).unwrap();
+    let mut done = view(Request { state: RequestState::Succeeded, ..waiting() });
+    done.votes.push(vote("bob", Verdict::Approve, None));
+    let change = draw::title(&waiting());
+    for (ended, result, denial) in
+        [(view(denied), "denied by bob", Some("no: not now")), (done, "done", None)]
+    {
+        let line = draw::result(&ended, &labels());
+        assert_eq!(draw::line_parts(&line), Some(draw::LineParts { change: &change, result, denial }));
+    }
+}
+
+#[test]
 fn a_very_short_run_is_not_done_in_zero_seconds() {
     let mut view = with_run(Request { state: RequestState::Succeeded, ..started() }, Phase::Done, None, &[]);
     view.run.as_mut().unwrap().ended_at = Some(at(60));
@@ -460,8 +482,9 @@ fn a_rollback_says_why_its_risk_is_high() {
 
 #[test]
 fn the_request_of_a_healing_rule_says_that_petrel_proposed_it() {
-    let why = Some("incident 1f3c9a2b: Sick at checkout, rule \"bad release\" (step 1)".into());
-    let ask = Ask { actor: "alert:Sick".parse().unwrap(), person: Person("healer".into()), why, ..ask() };
+    let healing_rule = Some("bad release".into());
+    let ask =
+        Ask { actor: "alert:Sick".parse().unwrap(), person: Person("healer".into()), healing_rule, ..ask() };
     let requester = draw::requester(&request(ask, needs(1, false)));
     assert_eq!(requester, "healer: Petrel proposed this by its rule “bad release”");
 }
@@ -469,8 +492,9 @@ fn the_request_of_a_healing_rule_says_that_petrel_proposed_it() {
 #[test]
 fn the_card_of_a_failed_verification_first_says_that_pods_were_already_failing() {
     let report = "verification failed: 2 pods crash-loop. Undone".to_string();
-    let mut ended = verifying().end(Ended::With(RunFailure::UnverifiedUndone, report), at(100)).unwrap();
-    ended.plan.blast.notes.push(BlastRadius::ALREADY_FAILING.into());
+    let mut ended =
+        verifying().end(Ended::FailedWith(RunFailure::UnverifiedUndone, report), at(100)).unwrap();
+    ended.plan.blast.was_failing = true;
     let text = card(&view(ended)).text.unwrap();
     assert!(text.starts_with("Pods were already failing before this change"), "{text}");
 }
@@ -549,9 +573,10 @@ fn only_a_new_image_outside_a_drill_is_titled_as_an_update() {
 fn a_change_that_was_not_undone_is_not_called_unknown() {
     let note =
         "the time is over. step 1 of 1 was done and remains in effect. Not undone: the cluster refuses";
-    let left = view(verifying().end(Ended::With(RunFailure::UndoFailed, note.into()), at(100)).unwrap());
+    let left =
+        view(verifying().end(Ended::FailedWith(RunFailure::UndoFailed, note.into()), at(100)).unwrap());
     let alarm = draw::alarm(&left, &labels(), at(100));
-    assert!(alarm.title.starts_with("Not undone: scale"), "{}", alarm.title);
+    assert!(alarm.title.starts_with("Not undone: Scale"), "{}", alarm.title);
     assert_eq!(alarm.status.as_deref(), Some("Not undone"));
     assert!(alarm.text.unwrap().starts_with("Petrel could not undo this change."));
 }
@@ -571,5 +596,8 @@ fn words_in_a_note_change_neither_the_status_nor_the_advice() {
 fn a_failing_undo_is_shown_after_a_cancellation() {
     let line = "Not undone yet. Trying again: the cluster refuses";
     let request = Request { cancel: Some(testing::actor("ann")), ..verifying() };
-    assert_eq!(card(&with_run(request, Phase::Undo, Some(line), &[])).text.as_deref(), Some(line));
+    let mut undoing = with_run(request, Phase::Undo, Some(line), &[]);
+    assert_ne!(card(&undoing).text.as_deref(), Some(line));
+    undoing.run.as_mut().unwrap().undo_is_late = true;
+    assert_eq!(card(&undoing).text.as_deref(), Some(line));
 }

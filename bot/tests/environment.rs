@@ -12,7 +12,7 @@ use bot::{
 };
 use heal::{
     intake::{AllowedClusters, IntakeContext, alertmanager},
-    react::{Owners, fold},
+    react::fold::EventFold,
 };
 use jiff::Timestamp;
 use ledger::{testing::eventually, *};
@@ -73,7 +73,7 @@ pub async fn report(app: &App, alerts: Value, now: Timestamp) {
     let new = |event| NewEvent { key: RequestId::new().to_string(), event };
     let events: Vec<NewEvent> = batch.events.into_iter().map(new).collect();
     app.ledger.receive_events("test", &events, now).await.unwrap();
-    fold::fold(&app.healer, &Owners::default(), now).await.unwrap();
+    EventFold::default().next_batch(&app.healer, || now).await.unwrap();
 }
 
 /// Creates an `App` without workers. `config` needs no tables `[database]` and `[policy]`.

@@ -297,6 +297,11 @@ fn an_error_has_the_corrected_command() {
         ("restart web -n shop -c prod-eu", Some("restart deploy/web -n shop -c prod-eu"), false),
         ("timeline web -n shop -c prod-eu", Some("timeline deploy/web -n shop -c prod-eu"), false),
         ("scale deploy/a six -n shop -c prod-eu", None, false),
+        (
+            "scale deploy/a 6 --break-glass --why x -n shop -c prod-eu",
+            Some("break-glass scale deploy/a 6 --why x -n shop -c prod-eu"),
+            false,
+        ),
         ("requests --state runing", Some("requests --state running"), false),
         (
             "restart deploy/a -n shop -c prod-eu --why secret rotation",

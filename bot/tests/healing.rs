@@ -17,7 +17,7 @@ use bot::{
 use heal::{
     incident::{End, Incident},
     intake::{kubernetes, unwatched},
-    react::{Owners, fold, people::Intervention, reconciler},
+    react::{fold::EventFold, people::Intervention, reconciler},
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::{testing::eventually, *};
@@ -368,7 +368,7 @@ async fn report_problem(env: &Environment, change: fn(ObjectProblem) -> ProblemC
     let fresh =
         env.app.ledger.receive_events("kubernetes/gone", &[kubernetes::new_event(event)], env.now).await;
     assert_eq!(fresh.unwrap(), 1, "epoch {epoch}");
-    fold::fold(&env.app.healer, &Owners::default(), env.now).await.unwrap();
+    EventFold::default().next_batch(&env.app.healer, || env.now).await.unwrap();
 }
 
 #[tokio::test]
@@ -388,7 +388,7 @@ async fn a_problem_can_begin_again_and_the_next_watcher_knows_whether_it_fires()
 async fn close_unwatched(env: &Environment) -> u64 {
     let later = env.now + SignedDuration::from_mins(10);
     let closed = unwatched::close(&env.app.healer, later).await.unwrap();
-    fold::fold(&env.app.healer, &Owners::default(), later).await.unwrap();
+    EventFold::default().next_batch(&env.app.healer, || later).await.unwrap();
     closed
 }
 

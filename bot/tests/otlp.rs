@@ -9,7 +9,7 @@ use bot::app::App;
 use flate2::{Compression, write::GzEncoder};
 use heal::{
     event::{Event, State},
-    react::{Owners, fold::fold},
+    react::fold::EventFold,
 };
 use jiff::{SignedDuration, Timestamp};
 use patrol::report::NEW_ERROR;
@@ -133,7 +133,7 @@ async fn a_metric_is_an_event_while_a_rule_asks_for_its_value() {
             json!({"resourceMetrics": [{"resource": resource(&[]), "scopeMetrics": [{"metrics": metrics}]}]});
         send(&app, "metrics", &body).await;
         let found = waiting(&app).await;
-        fold(&app.healer, &Owners::default(), now).await.unwrap();
+        EventFold::default().next_batch(&app.healer, || now).await.unwrap();
         found.into_iter().map(|event| (event.name, event.state)).collect::<Vec<_>>()
     };
     let is = |state| vec![("queue.size".to_string(), state)];

@@ -146,7 +146,7 @@ async fn a_run_with_an_unknown_result_is_announced() {
     };
     let id = run().await;
     let cards = platform.until("slack:T1:C1", "the alarm", |cards| !cards.is_empty()).await;
-    assert!(cards[0].title.starts_with("Result unknown: restart"), "{}", cards[0].title);
+    assert!(cards[0].title.starts_with("Result unknown: Restart"), "{}", cards[0].title);
     assert_eq!(cards[0].link, Some(format!("/requests/{id}")));
     let in_both = async || env.cards("ops", "ann").await.len() >= 2;
     eventually("the alarm in the room where it was asked", in_both).await;
@@ -156,7 +156,7 @@ async fn a_run_with_an_unknown_result_is_announced() {
     let line = typed("restart deploy/checkout -n shop -c prod-eu");
     assert_eq!(env.event("slack:T1:UBOB", "slack:T1:C9", line).await, None);
     run().await;
-    let is_alarm = |card: &Card| card.title.starts_with("Result unknown: restart");
+    let is_alarm = |card: &Card| card.title.starts_with("Result unknown: Restart");
     platform.until("slack:T1:UBOB", "the alarm for bob", |cards| cards.iter().any(is_alarm)).await;
 }
 
@@ -277,7 +277,7 @@ async fn an_empty_command_lists_what_waits_for_the_person() {
     assert_eq!((table.rows.len(), &table.links), (1, &vec![format!("/requests/{id}")]));
     assert!(table.rows[0][1].starts_with("your approval until "), "{:?}", table.rows);
     let own = env.post("ann", "waiting").await.unwrap();
-    assert!(own.contains("Your open requests") && own.contains("your request: needs approval"), "{own}");
+    assert!(own.contains("Your open requests") && own.contains("your request: needs 1 approval"), "{own}");
     let guest = env.post("eve", "waiting").await.unwrap();
     assert!(guest.contains("Nothing is waiting for you"), "she may not vote: {guest}");
     assert_eq!(env.click("bob", "deny", &card).await, None);

@@ -119,11 +119,11 @@ async fn waiting_lists_a_run_that_needs_a_decision_for_those_who_may_decide() {
     let card = own_card(&env, "Needs a decision").await;
     assert!(can_approve(&env, "bob", &card).await && !can_approve(&env, "ann", &card).await);
     let home = Browser::sign_in(bot::serve::router(env.app.clone()), "ann").await.get("/").await.text;
-    assert!(home.contains("Waiting for a decision"), "{home}");
+    assert!(home.contains("Waiting for a decision") && !home.contains(">Running<"), "{home}");
     let bob = env.post("bob", "waiting").await.unwrap();
     assert!(bob.contains("1 request needs your approval"), "{bob}");
     let ann = env.post("ann", "waiting").await.unwrap();
-    assert!(ann.contains("your request: running"), "nobody approves their own request: {ann}");
+    assert!(ann.contains("your request: needs a decision"), "nobody approves their own request: {ann}");
     assert_eq!(env.click("bob", "approve", &card).await, None);
     own_card(&env, "Succeeded").await;
 }

@@ -136,9 +136,9 @@ async fn a_denied_second_step_does_not_count_against_the_rule_and_a_hand_back_en
     eventually("the denial", async || read().await.0.denied).await;
     let (incident, handling) = read().await;
     assert_eq!(incident.healings[0].result, Some(HealingResult::NotDone));
-    assert!(incident.healings[0].is_partial && handling.rests.is_some());
+    assert!(incident.healings[0].is_partial && handling.stop_reason.is_some());
     assert!(env.said("ann", "ack").await.contains(&format!("`take {}`: Sick at ", id.short())));
     env.said("ann", &format!("take {id}")).await;
     env.said("ann", &format!("take {id} --back")).await;
-    assert_eq!(read().await.1.rests, None);
+    assert_eq!(read().await.1.stop_reason, None);
 }

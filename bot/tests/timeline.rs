@@ -7,7 +7,8 @@ use bot::cards::incident;
 use heal::intake::messages::{Messages, place_of};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    BatchChanges, BatchKeys, IncidentId, IncidentRow, InventoryFilter, incident::Group, testing::eventually,
+    BatchChanges, BatchKeys, IncidentId, IncidentUpdate, InventoryFilter, incident::Group,
+    testing::eventually,
 };
 use patrol::{
     report::{Pattern, Patterns},
@@ -25,7 +26,8 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
     env.apply(checkout);
     env.answer("ann", "versions deploy/checkout", &["shop/checkout:broken"]).await;
 
-    env.answer("ann", "describe deploy/checkout", &["Revisions", "2: shop/checkout:broken", "1: "]).await;
+    env.answer("ann", "describe deploy/checkout", &["Revisions", "2 (current): shop/checkout:broken", "1: "])
+        .await;
 
     let (id, now) = (env.incident().await, Timestamp::now());
     let card = eventually("a button to roll back, because no rule does it", async || {
@@ -53,7 +55,7 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
     assert!(home.contains("Petrel has changed nothing yet."), "only the pipeline has: {home}");
 
     env.post("ann", card.buttons[1].line.as_deref().unwrap()).await;
-    let wanted = ["shop/checkout:broken", "restart Deployment checkout", "Incident Sick"];
+    let wanted = ["shop/checkout:broken", "Restart Deployment checkout", "Incident Sick"];
     let timeline = env.answer("ann", "timeline deploy/checkout", &wanted).await;
     let times: Vec<String> = timeline.table.unwrap().rows.into_iter().map(|mut row| row.remove(0)).collect();
     assert!(times.is_sorted_by(|newer, older| newer >= older), "newest first: {times:?}");
@@ -70,7 +72,7 @@ async fn newer_incidents_elsewhere_do_not_hide_an_incident_from_its_timelines() 
         incident.id = IncidentId::new();
         let (cluster, namespace) = (Some("prod-eu".into()), Some("shop-2".into()));
         incident.group = Group::Name { cluster, namespace, name: format!("Other{n}") };
-        IncidentRow { incident, handling: Default::default(), shown: Vec::new() }
+        IncidentUpdate { incident, handling: Default::default(), shown: Vec::new() }
     };
     let changes = BatchChanges { incidents: (0..200).map(elsewhere).collect(), ..BatchChanges::default() };
     let keys = BatchKeys::default();

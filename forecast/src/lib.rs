@@ -11,7 +11,7 @@
 //! let interval = forecast.interval(0.95);
 //! assert_eq!(forecast.mean.len(), 48);
 //! assert!(interval.lower[0] <= forecast.mean[0] && forecast.mean[0] <= interval.upper[0]);
-//! # Ok::<(), forecast::Refusal>(())
+//! # Ok::<(), forecast::ForecastRefusal>(())
 //! ```
 //!
 //! [`forecast()`] combines several methods, weighted by their errors in a backtest.
@@ -22,7 +22,7 @@
 //! Guarantees:
 //! - The same input gives exactly the same result on one machine,
 //!   and the same first nine digits on any processor.
-//! - Any input gives finite numbers, or a [`Refusal`] with the reason.
+//! - Any input gives finite numbers, or a [`ForecastRefusal`] with the reason.
 //! - An interval contains all intervals with a lower level.
 //!   It never goes below zero if the series cannot be negative.
 //! - The run time grows linearly with the length of the series.
@@ -48,10 +48,10 @@ pub use answer::{
 };
 pub use model::Model;
 pub use piecewise::{PiecewiseLinear, PiecewiseLinearParams, PiecewiseLinearValidParams};
-pub use refusal::Refusal;
+pub use refusal::ForecastRefusal;
 pub use series::{NotASeries, Options, Seasons, Series};
 
 /// Forecasts a series once. If the series grows and you need new forecasts, use [`Model`].
-pub fn forecast(series: &Series, options: &Options) -> Result<Forecast, Refusal> {
+pub fn forecast(series: &Series, options: &Options) -> Result<Forecast, ForecastRefusal> {
     Model::fit(series, options)?.forecast()
 }

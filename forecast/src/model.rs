@@ -2,7 +2,8 @@
 
 use crate::ensemble::{Ensemble, ErrorDistribution};
 use crate::{
-    Backtest, Cleaning, Components, EnsembleMember, Errors, Forecast, MemberKind, Options, Refusal, Series,
+    Backtest, Cleaning, Components, EnsembleMember, Errors, Forecast, ForecastRefusal, MemberKind, Options,
+    Series,
 };
 use ndarray::{Array1, Array2, ArrayView1, Axis};
 
@@ -29,18 +30,18 @@ pub struct Model {
 
 impl Model {
     /// Fits all forecasting methods and their weights to a series.
-    pub fn fit(series: &Series, options: &Options) -> Result<Self, Refusal> {
+    pub fn fit(series: &Series, options: &Options) -> Result<Self, ForecastRefusal> {
         let total = series.values.len();
         let have = series.values.iter().filter(|value| value.is_finite()).count();
         if options.horizon == 0 || options.horizon > MAX_AHEAD {
-            return Err(Refusal::Horizon { horizon: options.horizon, most: MAX_AHEAD });
+            return Err(ForecastRefusal::Horizon { horizon: options.horizon, most: MAX_AHEAD });
         }
         let need = options.horizon.max(LEAST_POINTS);
         if have < need {
-            return Err(Refusal::TooShort { have, need });
+            return Err(ForecastRefusal::TooShort { have, need });
         }
         if have * 2 < total {
-            return Err(Refusal::TooGappy { missing: total - have, total });
+            return Err(ForecastRefusal::TooGappy { missing: total - have, total });
         }
         let non_negative = series.values.iter().all(|value| !value.is_finite() || *value >= 0.0);
         let values = series.values.mapv(|value| checked(value, non_negative));
@@ -65,7 +66,7 @@ impl Model {
     }
 
     /// Forecasts the values after the last known one.
-    pub fn forecast(&self) -> Result<Forecast, Refusal> {
+    pub fn forecast(&self) -> Result<Forecast, ForecastRefusal> {
         let Some(ensemble) = &self.ensemble else { return Ok(self.constant()) };
         let horizon = self.options.horizon;
         let floor = self.floor();
@@ -82,7 +83,7 @@ impl Model {
         };
         match ensemble.backtest.errors.wape {
             Some(wape) if wape > MAX_ERROR_SHARE && ensemble.guess < MIN_GAIN_OVER_MEDIAN => {
-                Err(Refusal::TooRandom { wape, forecast: Box::new(forecast) })
+                Err(ForecastRefusal::TooRandom { wape, forecast: Box::new(forecast) })
             }
             _ => Ok(forecast),
         }

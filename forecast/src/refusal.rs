@@ -2,7 +2,7 @@ use crate::Forecast;
 
 /// Why Petrel cannot give a reliable forecast.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub enum Refusal {
+pub enum ForecastRefusal {
     /// The series has too few values to fit a forecast and to test it.
     #[error(
         "the history is too short: {have} values, but this horizon needs {need}; choose a shorter horizon"
@@ -28,10 +28,10 @@ pub enum Refusal {
     },
 }
 
-impl Refusal {
+impl ForecastRefusal {
     pub fn anyway(self) -> Option<Forecast> {
         match self {
-            Refusal::TooRandom { forecast, .. } => Some(*forecast),
+            ForecastRefusal::TooRandom { forecast, .. } => Some(*forecast),
             _ => None,
         }
     }

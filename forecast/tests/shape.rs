@@ -1,7 +1,7 @@
 //! Tests properties that every forecast must have.
 
 use crate::workload::{LOADS, Load, load, noise};
-use forecast::{Forecast, Model, NotASeries, Options, Refusal, Series, forecast};
+use forecast::{Forecast, ForecastRefusal, Model, NotASeries, Options, Series, forecast};
 use ndarray::{Array1, array};
 use proptest::prelude::*;
 use std::time::Duration;
@@ -135,10 +135,10 @@ fn a_constant_series_stays_constant() {
 fn too_few_points_are_refused_with_the_number_needed() {
     for have in [0, 1, 15] {
         let refusal = forecast(&Series::new(vec![1.0; have]), &Options::horizon(4)).unwrap_err();
-        assert_eq!(refusal, Refusal::TooShort { have, need: 16 });
+        assert_eq!(refusal, ForecastRefusal::TooShort { have, need: 16 });
     }
     let refusal = forecast(&Series::new(vec![1.0; 20]), &Options::horizon(0)).unwrap_err();
-    assert!(matches!(refusal, Refusal::Horizon { horizon: 0, .. }));
+    assert!(matches!(refusal, ForecastRefusal::Horizon { horizon: 0, .. }));
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn mostly_gaps_are_refused_and_a_gap_of_a_week_is_filled() {
     assert!(forecast.backtest.errors.mase.unwrap() < 1.0, "{:?}", forecast.backtest);
     values.iter_mut().skip(200).for_each(|v| *v = f64::NAN);
     let refusal = forecast::forecast(&Series::new(values), &Options::horizon(24)).unwrap_err();
-    assert_eq!(refusal, Refusal::TooGappy { missing: 808, total: 1008 });
+    assert_eq!(refusal, ForecastRefusal::TooGappy { missing: 808, total: 1008 });
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn random_bursts_are_refused_with_the_forecast_attached() {
     let burst = |e: &f64| if *e > 1.6 { 1000.0 * (e - 1.0) } else { 1.0 };
     let bursts = Array1::from(noise(4, 600)).map(burst);
     let Err(refusal) = forecast(&Series::new(bursts), &Options::horizon(24)) else { panic!("not refused") };
-    assert!(matches!(refusal, Refusal::TooRandom { .. }), "{refusal}");
+    assert!(matches!(refusal, ForecastRefusal::TooRandom { .. }), "{refusal}");
     check(&refusal.anyway().unwrap(), 24, 0.0);
 }
 

@@ -2,8 +2,9 @@
 
 use crate::private::{test_database, test_keys};
 use crate::{
-    Actor, Ask, BlastRadius, Condition, Connect, Decision, Flow, Ledger, ObjectRef, PatchKind, Person, Place,
-    Plan, Quorum, Request, RequestId, Result, Risk, Shown, Step, Target, Verdict, Verify, Vote,
+    Actor, Ask, BlastRadius, Condition, Connect, Decision, Flow, Ledger, MaskedPlanWithDigest, ObjectRef,
+    PatchKind, Person, Place, Plan, Quorum, Request, RequestId, Result, Risk, Step, Target, Verdict, Verify,
+    Vote,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
@@ -128,7 +129,7 @@ pub fn plan(name: &str) -> Plan {
 }
 
 /// The unencrypted part of a plan that contains no secrets.
-pub fn shown(plan: &Plan) -> Shown {
+pub fn shown(plan: &Plan) -> MaskedPlanWithDigest {
     plan.shown(&test_keys(), |_| {})
 }
 

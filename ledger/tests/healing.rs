@@ -2,7 +2,7 @@
 
 use crate::hostile_healing::fold;
 use crate::support::{
-    at, cancel, eventually, firing, fresh, fresh_with_sql, incident_row, needs, opened, owner, submitted,
+    at, cancel, eventually, firing, fresh, fresh_with_sql, incident_update, needs, opened, owner, submitted,
 };
 use jiff::SignedDuration;
 use ledger::incident::{CircuitBreaker, Group, Handling, Healing, HealingAttempt, HealingResult, Incident};
@@ -156,7 +156,7 @@ async fn an_incident_is_claimed_after_a_wake_about_its_request() {
     let request = submitted(&ledger, "one", needs(1)).await;
     let (incident, _) = opened("web");
     let id = incident.id;
-    let folded = BatchChanges { incidents: vec![incident_row(&incident)], ..BatchChanges::default() };
+    let folded = BatchChanges { incidents: vec![incident_update(&incident)], ..BatchChanges::default() };
     ledger.fold_events(&BatchKeys::default(), at(0), |_| folded).await.expect("an incident");
     let waits = "update incident set due_at = '2027-01-16', request = $1, request_state = 'awaiting'";
     sqlx::query(waits).bind(request.id.0).execute(&sql).await.expect("it waits");

@@ -137,10 +137,8 @@ async fn a_forged_vote_approves_nothing_and_stops_the_request() {
          select id, 1, 'bob', 'console:bob', '{sre}', 'approve', digest, now(), '' from request",
     )
     .await;
-    let Err(Refusal::Policy { reason }) = cast(&ledger, request.id, &vote(&request, "cat")).await else {
-        panic!("cat's vote is the second only if bob's counts");
-    };
-    assert!(reason.contains("Cancel the request") && reason.contains("request the change again"), "{reason}");
+    let second = cast(&ledger, request.id, &vote(&request, "cat")).await;
+    assert_eq!(second, Err(Refusal::ForgedVote), "cat's vote is the second only if bob's counts");
     assert_eq!(ledger.view(request.id).await.unwrap().unwrap().votes, []);
     assert_eq!(ledger.claim_runs("w", LONG, 9, at(2)).await.unwrap(), []);
 }

@@ -22,9 +22,9 @@ fn breaker(incident: &Incident, ineffective: u32) -> CircuitBreaker {
 }
 
 /// Stores new incidents. Returns the state before the change.
-pub async fn fold(ledger: &Ledger, incidents: &[&Incident], alerts: Vec<AlertRow>) -> BatchState {
+pub async fn fold(ledger: &Ledger, incidents: &[&Incident], alerts: Vec<AlertUpdate>) -> BatchState {
     let groups = incidents.iter().map(|incident| incident.group.clone()).collect();
-    let incidents = incidents.iter().map(|incident| incident_row(incident)).collect();
+    let incidents = incidents.iter().map(|incident| incident_update(incident)).collect();
     let (fold, mut seen) = (BatchKeys { groups, ..BatchKeys::default() }, None);
     let done = ledger.fold_events(&fold, NOW, |state| {
         seen = Some(state);
@@ -45,8 +45,12 @@ async fn a_forged_incident_is_never_handled_and_blocks_no_other() {
     let (ledger, pool) = fresh_with_sql("hostileincident").await;
     let (honest, alert) = opened("web");
     let event = firing("web");
-    let row =
-        AlertRow { alert: alert.clone(), settle_at: None, began_at: Some(NOW), event: Some(event.clone()) };
+    let row = AlertUpdate {
+        alert: alert.clone(),
+        settle_at: None,
+        began_at: Some(NOW),
+        event: Some(event.clone()),
+    };
     fold(&ledger, &[&honest], vec![row]).await;
     let (database, _) = opened("database");
     write(

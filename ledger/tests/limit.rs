@@ -19,12 +19,17 @@ async fn simultaneous_requests_and_votes_do_not_exceed_a_limit() {
     let start = Start::Below(limits.to_vec());
     let votes = waiting.iter().map(async |request| {
         match ledger.vote(request.id, &vote(request, "bob"), &start).await.unwrap() {
-            Voted::Counted(request) => {
+            Decided::Accepted(request) => {
                 assert_eq!(request.state, RequestState::Approved);
                 Ok(())
             }
-            Voted::LimitReached(limit) => Err(limit),
-            Voted::Refused(refusal) => panic!("{refusal}"),
+            Decided::Refused(refusal) => {
+                assert_eq!(
+                    refusal,
+                    Refusal::CapReached { cap: "few at once".into(), at_once: 4, running: 4 }
+                );
+                Err(())
+            }
         }
     });
     let submits = (0..8).map(async |n| {
@@ -35,16 +40,16 @@ async fn simultaneous_requests_and_votes_do_not_exceed_a_limit() {
                 assert_eq!(request.state, RequestState::Approved);
                 Ok(())
             }
-            Stored::LimitReached(limit) => Err(limit),
+            Stored::LimitReached(full) => {
+                assert_eq!(full, LimitReached { limit: limits[0].clone(), at_work: 4 });
+                Err(())
+            }
             other => panic!("{other:?}"),
         }
     });
     let (votes, submits) = tokio::join!(join_all(votes), join_all(submits));
-    let outcomes: Vec<Result<(), LimitReached>> = votes.into_iter().chain(submits).collect();
+    let outcomes: Vec<Result<(), ()>> = votes.into_iter().chain(submits).collect();
     assert_eq!(outcomes.iter().filter(|outcome| outcome.is_ok()).count(), 4, "{outcomes:?}");
-    for full in outcomes.into_iter().filter_map(Result::err) {
-        assert_eq!(full, LimitReached { limit: limits[0].clone(), at_work: 4 });
-    }
     let approved =
         RequestFilter { states: vec![RequestState::Approved], limit: 100, ..RequestFilter::default() };
     assert_eq!(ledger.requests(&approved).await.unwrap().len(), 4);
@@ -116,9 +121,9 @@ async fn only_approved_requests_count_for_limits() {
     let stored = ledger.submit(&waiting, &plan("checkout"), &none, &RequestOrigin::Other).await.unwrap();
     assert_eq!(stored, Stored::New);
     let cast = async |vote: Vote| match ledger.vote(waiting.id, &vote, &start).await.unwrap() {
-        Voted::Counted(request) => Some(request.state),
-        Voted::LimitReached(_) => None,
-        Voted::Refused(refusal) => panic!("{refusal}"),
+        Decided::Accepted(request) => Some(request.state),
+        Decided::Refused(Refusal::CapReached { .. }) => None,
+        Decided::Refused(refusal) => panic!("{refusal}"),
     };
     assert_eq!(cast(vote(&waiting, "bob")).await, Some(RequestState::Awaiting));
     assert_eq!(cast(vote(&waiting, "cat")).await, None);

@@ -5,7 +5,7 @@ use ledger::*;
 use sqlx::Executor;
 
 fn question(second: i64) -> RunQuestion {
-    RunQuestion { step: 0, asks: Asks::Failure { why: "no answer".into() }, asked_at: at(second) }
+    RunQuestion { step: 0, asks: QuestionKind::Failure { why: "no answer".into() }, asked_at: at(second) }
 }
 
 fn wait(question: Option<RunQuestion>) -> RunWait {
@@ -69,7 +69,7 @@ async fn if_the_approval_needed_a_passkey_so_do_approving_the_rest_and_skipping(
     let (ledger, _) = fresh("answer_passkey").await;
     let guarded = Decision::Needs { rule: "prod".into(), quorum: Quorum { passkey: true, ..quorum(1) } };
     // One approval is not enough, so the first run keeps waiting and no worker can claim it.
-    let rest = Asks::Approval { quorum: quorum(2), show: serde_json::Value::Null };
+    let rest = QuestionKind::Approval { quorum: quorum(2), show: serde_json::Value::Null };
     for (name, asks, choice) in
         [("web", rest, RunChoice::Approve), ("api", question(3).asks, RunChoice::Skip)]
     {
@@ -104,7 +104,7 @@ async fn an_answer_does_not_continue_a_run_that_leaves_its_target_meanwhile() {
 
     // Lock the run in the same way as `preempt_waiting_runs`.
     let mut leaves = sql.begin().await.unwrap();
-    let paused = RunQuestion { step: 0, asks: Asks::Paused { by: request.id }, asked_at: at(4) };
+    let paused = RunQuestion { step: 0, asks: QuestionKind::Paused { by: request.id }, asked_at: at(4) };
     let mut stored = serde_json::to_value(&paused).unwrap();
     stored["signature"] = ledger.keys().sign("question", &(claim.run.id, paused.digest())).into();
     sqlx::query("update run set aside = true, waits_until = null, due_at = null, question = $1::text::json")
@@ -127,7 +127,7 @@ async fn an_answer_does_not_continue_a_run_that_leaves_its_target_meanwhile() {
     .await;
     leaves.commit().await.unwrap();
     let refused = answer.await.unwrap();
-    assert!(matches!(refused, Decided::Refused(Refusal::Policy { .. })), "nobody answered: {refused:?}");
+    assert_eq!(refused, Decided::Refused(Refusal::NotAsked), "nobody answered");
 }
 
 #[tokio::test]

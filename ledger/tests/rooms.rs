@@ -21,7 +21,7 @@ async fn claim(ledger: &Ledger, take: Take) -> Vec<Delivery> {
 
 /// Waits for the minimum time between two edits, then claims deliveries.
 async fn rested(ledger: &Ledger, take: Take) -> Vec<Delivery> {
-    tokio::time::sleep(CARD_RESTS).await;
+    tokio::time::sleep(CARD_EDIT_DELAY).await;
     claim(ledger, take).await
 }
 
@@ -293,7 +293,7 @@ async fn a_card_that_moves_to_another_request_stays_in_its_room() {
     let new = request("web", needs(1));
     let origin = RequestOrigin::Renewal(old.id);
     assert_eq!(ledger.submit(&new, &plan("web"), &[], &origin).await.unwrap(), Stored::New);
-    tokio::time::sleep(CARD_RESTS).await;
+    tokio::time::sleep(CARD_EDIT_DELAY).await;
     draw().await;
     let messages = ledger.room(&Place("console:ops".into()), &actor("bob"), None, 9).await.unwrap();
     assert_eq!(messages.iter().map(|message| message.request).collect::<Vec<_>>(), [Some(new.id)]);

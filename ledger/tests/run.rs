@@ -32,10 +32,15 @@ async fn every_change_of_a_run_is_logged() {
     ledger.finish_step(&fence, Phase::Act, 0, StepState::Done, &outcome, at(4)).await.unwrap();
     assert_eq!(ledger.begin_verify(&fence, at(300), at(5)).await.unwrap(), at(300));
     ledger.progress(&fence, "4 of 6 pods ready", at(99)).await.unwrap();
+    ledger.report_late_undo(&fence, "the cluster does not answer").await.unwrap();
     ledger.begin_undo(&fence, UndoCause::VerificationFailed, "pods crash", at(6)).await.unwrap();
+    assert_eq!(ledger.gauges().await.unwrap().overdue_undos, 0);
     ledger.intend_step(&fence, Phase::Undo, 0, &json!({}), at(7)).await.unwrap();
+    ledger.report_late_undo(&fence, "the cluster refuses").await.unwrap();
+    assert_eq!(ledger.gauges().await.unwrap().overdue_undos, 1);
     ledger.finish_step(&fence, Phase::Undo, 0, StepState::Done, &json!({}), at(8)).await.unwrap();
-    let ended = Ended::With(RunFailure::UnverifiedUndone, "pods crash; back to 3 replicas".into());
+    assert_eq!(ledger.gauges().await.unwrap().overdue_undos, 0);
+    let ended = Ended::FailedWith(RunFailure::UnverifiedUndone, "pods crash; back to 3 replicas".into());
     let ended = ledger.end_run(&fence, &ended, at(9)).await.unwrap();
 
     let view = ledger.view(request.id).await.unwrap().unwrap();

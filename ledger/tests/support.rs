@@ -48,9 +48,8 @@ pub async fn store(ledger: &Ledger, request: &Request, plan: &Plan) -> Stored {
 /// Votes when there is no freeze and no limit.
 pub async fn cast(ledger: &Ledger, request: RequestId, vote: &Vote) -> Result<Request, Refusal> {
     match ledger.vote(request, vote, &Start::Below(Vec::new())).await.unwrap() {
-        Voted::Counted(request) => Ok(request),
-        Voted::Refused(refusal) => Err(refusal),
-        Voted::LimitReached(limit) => panic!("there is no limit: {limit:?}"),
+        Decided::Accepted(request) => Ok(request),
+        Decided::Refused(refusal) => Err(refusal),
     }
 }
 
@@ -105,6 +104,6 @@ pub fn opened(name: &str) -> (Incident, Alert) {
     (incident.expect("an incident"), alert)
 }
 
-pub fn incident_row(incident: &Incident) -> IncidentRow {
-    IncidentRow { incident: incident.clone(), handling: Handling::default(), shown: vec![] }
+pub fn incident_update(incident: &Incident) -> IncidentUpdate {
+    IncidentUpdate { incident: incident.clone(), handling: Handling::default(), shown: vec![] }
 }

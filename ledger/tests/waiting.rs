@@ -12,7 +12,7 @@ pub async fn frozen(ledger: &Ledger) -> Request {
     let request = submitted(ledger, "checkout", needs(1)).await;
     let start = Start::After(until(10_000));
     match ledger.vote(request.id, &vote(&request, "bob"), &start).await.unwrap() {
-        Voted::Counted(request) => request,
+        Decided::Accepted(request) => request,
         other => panic!("{other:?}"),
     }
 }

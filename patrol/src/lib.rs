@@ -5,6 +5,7 @@
 //! | [`rule`] | what a log rule says, as data. `heal` compiles `.heal` files to it |
 //! | [`engine`] | bytes in, findings out. No I/O, and the time is a parameter |
 //! | [`patterns`] | groups messages that differ only in their variable parts |
+//! | [`escaped`] | decodes colours and escape sequences. `actions` also uses it to find secrets |
 //! | [`agent`] | follows the logs of a node, and sends reports to Petrel |
 //! | [`report`] | what an agent sends |
 //!
@@ -12,6 +13,7 @@
 
 pub mod agent;
 pub mod engine;
+pub mod escaped;
 pub mod patterns;
 pub mod report;
 pub mod rule;

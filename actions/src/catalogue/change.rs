@@ -54,7 +54,7 @@ pub fn strategic_patch(from: &Value, to: &Value) -> Value {
 
 /// Returns the merge key of a list in a pod template (`patchMergeKey` in k8s.io/api/core/v1).
 /// Lists without a merge key are replaced as a whole.
-pub(super) fn merge_key(list: &str) -> Option<&'static str> {
+pub fn merge_key(list: &str) -> Option<&'static str> {
     Some(match list {
         "containers"
         | "initContainers"
@@ -154,7 +154,8 @@ pub fn three_way(list: &str, old: &Value, new: &Value, live: &Value) -> Value {
     }
 }
 
-fn are_unique(items: &[Value], key: &str) -> bool {
+/// Returns true if each item has this key, with a value that no other item has.
+pub fn are_unique(items: &[Value], key: &str) -> bool {
     let keys: BTreeSet<String> = items.iter().map(|item| item[key].to_string()).collect();
     keys.len() == items.len() && !keys.contains("null")
 }

@@ -62,6 +62,13 @@ impl Draft {
         if loss::warn(&subject.reference, &subject.object, &self.after, &mut self.blast) {
             self.risk = Risk::High;
         }
+        if subject.updates_on_delete()
+            && !context.parameters["for_s"].is_null()
+            && self.after["spec"]["template"] != *subject.template()
+        {
+            let note = "a pod that starts meanwhile keeps the change after its end, until the pod is deleted";
+            self.blast.notes.push(note.into());
+        }
         let undo = match self.kind {
             PatchKind::Strategic => {
                 json!({"spec": change::strategic_patch(&self.after["spec"], &subject.object["spec"])})

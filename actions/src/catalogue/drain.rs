@@ -4,6 +4,7 @@ use super::chosen::{chosen, counted};
 use super::prelude::*;
 use super::workload::{budgets, short_lived_volumes};
 use crate::cluster::{NODES, POD_EVICTIONS};
+use crate::json::items;
 use crate::objects::{controller, pods_to_move, text};
 use futures::future::try_join_all;
 use ledger::{Flow, Item, Target};
@@ -57,6 +58,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let mut blast = BlastRadius { pods: pods.len() as u32, of: pods.len() as u32, ..BlastRadius::default() };
     blast.facts.push(counted("Node", nodes.len()));
     budgets(cluster, None).await?.respected(&pods, &mut blast);
+    blast.notes.extend(silent(&nodes, &pods));
     let lost = lost(&pods);
     if !lost.is_empty() && parameters["force"] != true {
         return Err(PlanError::Invalid(format!("{}. Add --force to move them anyway", lost.join("; "))));
@@ -128,6 +130,23 @@ fn lost(pods: &[Value]) -> Vec<String> {
     lost
 }
 
+/// Warns about nodes that have pods and do not respond. Kubernetes removes an evicted pod only
+/// after its node confirms that the pod has stopped.
+fn silent(nodes: &[Value], pods: &[Value]) -> Option<String> {
+    let is_silent = |node: &&Value| {
+        items(&node["status"]["conditions"]).any(|one| one["type"] == "Ready" && one["status"] == "Unknown")
+            && pods.iter().any(|pod| pod["spec"]["nodeName"] == node["metadata"]["name"])
+    };
+    let names: Vec<String> =
+        nodes.iter().filter(is_silent).map(|node| text(node, "/metadata/name")).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "Kubernetes cannot reach {}: the drain ends only if each node comes back or is deleted",
+            nodes_in_words(&names)
+        )
+    })
+}
+
 /// Returns `worker-1, worker-2`, or `12 nodes` if there are many.
 fn nodes_in_words(names: &[String]) -> String {
     if names.len() > 3 { format!("{} nodes", names.len()) } else { names.join(", ") }
@@ -144,6 +163,15 @@ mod tests {
         assert_eq!(name("drain node/worker-1,worker-2").unwrap(), "worker-1,worker-2");
         assert_eq!(name("drain pool=gpu").unwrap(), "pool=gpu");
         assert_eq!(name("drain node").unwrap_err(), "'node' needs a name: node/<name>");
+    }
+
+    #[test]
+    fn people_read_that_pods_cannot_leave_a_node_that_does_not_respond() {
+        let node = |name: &str, ready: &str| json!({"metadata": {"name": name}, "status": {"conditions": [{"type": "Ready", "status": ready}]}});
+        let nodes = [node("up", "True"), node("down", "Unknown"), node("empty", "Unknown")];
+        let pods = ["up", "down"].map(|name| json!({"spec": {"nodeName": name}}));
+        assert!(silent(&nodes, &pods).unwrap().starts_with("Kubernetes cannot reach down: "));
+        assert_eq!(silent(&nodes, &pods[..1]), None);
     }
 
     #[test]

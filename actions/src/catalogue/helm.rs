@@ -11,11 +11,11 @@ use crate::secret::{hide, is_secret_field};
 use ledger::{Flow, UndoWhen};
 
 /// Maximum length of a release name in Helm.
-const LONGEST_NAME: usize = 53;
+const MAX_NAME_CHARS: usize = 53;
 /// Helm refuses names in `--set` that have more parts than this.
 const MAX_DEPTH: usize = 32;
 
-const FORCE: &str = "--force-conflicts";
+const FORCE_CONFLICTS: &str = "--force-conflicts";
 
 const TARGETS: Targets = Targets { kinds: &[RELEASE], refusal: "is not a Helm release", many: false };
 
@@ -35,11 +35,14 @@ const CHART: [Parameter; 5] = [
     Parameter::file("values", "Values as YAML. Write secrets here: only the encrypted plan contains them"),
 ];
 
-pub struct Helm(HelmCommand, &'static Definition);
+pub struct Helm {
+    command: HelmCommand,
+    definition: &'static Definition,
+}
 
-pub const INSTALL: Helm = Helm(
-    HelmCommand::Install,
-    &Definition {
+pub const INSTALL: Helm = Helm {
+    command: HelmCommand::Install,
+    definition: &Definition {
         name: "helm-install",
         about: "Install a Helm chart",
         targets: TARGETS,
@@ -48,11 +51,11 @@ pub const INSTALL: Helm = Helm(
         risk: Risk::High,
         rights: &[],
     },
-);
+};
 
-pub const UPGRADE: Helm = Helm(
-    HelmCommand::Upgrade,
-    &Definition {
+pub const UPGRADE: Helm = Helm {
+    command: HelmCommand::Upgrade,
+    definition: &Definition {
         name: "helm-upgrade",
         about: "Change the chart or the values of a Helm release; other values stay",
         targets: TARGETS,
@@ -61,11 +64,11 @@ pub const UPGRADE: Helm = Helm(
         risk: Risk::High,
         rights: &[],
     },
-);
+};
 
-pub const ROLLBACK: Helm = Helm(
-    HelmCommand::Rollback,
-    &Definition {
+pub const ROLLBACK: Helm = Helm {
+    command: HelmCommand::Rollback,
+    definition: &Definition {
         name: "helm-rollback",
         about: "Return a Helm release to an earlier revision",
         targets: TARGETS,
@@ -78,11 +81,11 @@ pub const ROLLBACK: Helm = Helm(
         risk: Risk::High,
         rights: &[],
     },
-);
+};
 
-pub const UNINSTALL: Helm = Helm(
-    HelmCommand::Uninstall,
-    &Definition {
+pub const UNINSTALL: Helm = Helm {
+    command: HelmCommand::Uninstall,
+    definition: &Definition {
         name: "helm-uninstall",
         about: "Remove a Helm release with all its objects",
         targets: TARGETS,
@@ -91,16 +94,16 @@ pub const UNINSTALL: Helm = Helm(
         risk: Risk::High,
         rights: &[],
     },
-);
+};
 
 impl Action for Helm {
     fn definition(&self) -> &'static Definition {
-        self.1
+        self.definition
     }
 
     fn check(&self, target: &Named, parameters: &Value) -> Result<(), String> {
-        if target.name.len() > LONGEST_NAME {
-            return Err(format!("'{}' is longer than {LONGEST_NAME} characters", target.name));
+        if target.name.len() > MAX_NAME_CHARS {
+            return Err(format!("'{}' is longer than {MAX_NAME_CHARS} characters", target.name));
         }
         for (name, value) in parameters["set"].as_object().into_iter().flatten() {
             let last = name.rsplit('.').next().unwrap_or_default();
@@ -110,7 +113,7 @@ impl Action for Helm {
                     "set: '{name}' seems to be a secret; write it as YAML below the command"
                 ));
             }
-            if name.contains(',') || !is_single(value) {
+            if name.contains(',') || !is_single_value(value) {
                 let why = "set: a comma would set another value; write lists as YAML below the command";
                 return Err(why.into());
             }
@@ -126,11 +129,11 @@ impl Action for Helm {
     }
 
     fn goes_back(&self, parameters: &Value) -> bool {
-        self.0 == HelmCommand::Rollback && parameters["to"].is_null()
+        self.command == HelmCommand::Rollback && parameters["to"].is_null()
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
-        Box::pin(plan(context, self.0))
+        Box::pin(plan(context, self.command))
     }
 }
 
@@ -162,7 +165,7 @@ fn nested(pairs: &Value) -> Value {
 
 /// Returns true if `helm --set` reads the text as one value. In `image.tag=1.5,replicas=9`, Helm
 /// reads two values, but the policy would see only `image.tag`.
-fn is_single(value: &str) -> bool {
+fn is_single_value(value: &str) -> bool {
     match value.strip_prefix('{') {
         // `helm` reads text after the closing brace as another value.
         Some(list) => list.find('}').map(|end| end + 1) == Some(list.len()),
@@ -177,8 +180,7 @@ struct ReleaseChange {
     chart: Value,
     /// The release after the command. `None` if it is removed.
     after: Option<Release>,
-    /// How many objects `helm` tried to read from the cluster. Too many reads show that the chart
-    /// uses the template function `lookup`. `None` turns this check off.
+    /// See [`Transition::reads`].
     reads: Option<usize>,
     undo: Option<Vec<String>>,
     summary: String,
@@ -200,13 +202,13 @@ async fn plan(context: PlanContext<'_>, asked: HelmCommand) -> Result<Plan> {
             )));
         }
     };
-    let none = Release::default();
-    let old = installed.as_ref().map_or(&none, |installed| &installed.content);
-    let new = after.as_ref().unwrap_or(&none);
+    let empty = Release::default();
+    let old = installed.as_ref().map_or(&empty, |installed| &installed.content);
+    let new = after.as_ref().unwrap_or(&empty);
     // Helm 4 installs with server-side apply. Later commands use the apply method that the release
     // already has.
     let is_server_side =
-        installed.is_none() || old.is_server_side() && command.iter().any(|word| word == FORCE);
+        installed.is_none() || old.is_server_side() && command.iter().any(|word| word == FORCE_CONFLICTS);
     let Comparison { diff, blast, verify, objects, deletes, undo_deletes } =
         compare(&context, &release, Transition { asked, old, new, reads, is_server_side }).await?;
     let step = |revision, command, chart, deletes| Step::Helm {
@@ -280,9 +282,13 @@ async fn change(
 ) -> Result<ReleaseChange> {
     let invalid = |why: String| Err(PlanError::Invalid(why));
     let (name, (newest, _)) = (&release.name, &history[0]);
+    if matches!(asked, HelmCommand::Install | HelmCommand::Upgrade)
+        && let Some(why) = why_not_upgradable(name, &newest.status)
+    {
+        return invalid(why);
+    }
     match asked {
         HelmCommand::Install => invalid(format!("there is a release {name} already; use helm-upgrade")),
-        HelmCommand::Upgrade if newest.is_pending() => invalid(pending(name, &newest.status)),
         HelmCommand::Upgrade => upgrade(context, release, *number, before).await,
         HelmCommand::Rollback => {
             let wanted = context.parameters["to"].as_u64();
@@ -306,14 +312,20 @@ async fn change(
     }
 }
 
-/// Says how to repair a release whose last change is in progress or was interrupted.
-fn pending(name: &str, status: &str) -> String {
-    let repair = match status {
-        // There is no earlier revision to roll back to.
-        "pending-install" => "remove it with helm-uninstall, and install it again",
-        _ => "repair it with helm-rollback",
+/// Says what to do if Helm refuses to upgrade a release whose newest revision has this status.
+fn why_not_upgradable(name: &str, status: &str) -> Option<String> {
+    let advice = match status {
+        // `helm uninstall --keep-history` leaves this status.
+        "uninstalled" => "delete its history with helm-uninstall, and install it again",
+        "pending-install" | "uninstalling" => {
+            "if nobody is changing it now, remove it with helm-uninstall, and install it again"
+        }
+        "pending-upgrade" | "pending-rollback" => {
+            "if nobody is changing it now, repair it with helm-rollback"
+        }
+        _ => return None,
     };
-    format!("release {name} is {status}: if nobody is changing it now, {repair}")
+    Some(format!("release {name} is {status}: {advice}"))
 }
 
 async fn install(context: &PlanContext<'_>, release: &ObjectRef) -> Result<ReleaseChange> {
@@ -340,8 +352,9 @@ async fn upgrade(
     let installed = before.chart.metadata["version"].as_str();
     let version = context.parameters["version"].as_str().or(installed);
     let command = with_force("upgrade", before);
-    let trial = [&command[..], &["--reset-then-reuse-values".to_string()]].concat();
-    let Rendered { release: after, chart, reads } = render(context, release, &trial, version, before).await?;
+    let dry_run = [&command[..], &["--reset-then-reuse-values".to_string()]].concat();
+    let Rendered { release: after, chart, reads } =
+        render(context, release, &dry_run, version, before).await?;
     // Do not count Helm's reads to detect `lookup` unless the last revision is deployed. Otherwise
     // Helm compares with an earlier revision, and the expected number of reads is unknown.
     let reads = (before.info.status == "deployed").then_some(reads);
@@ -349,7 +362,7 @@ async fn upgrade(
     let change = if from == to { format!("values of {to}") } else { format!("{from} to {to}") };
     Ok(ReleaseChange {
         summary: format!("upgrade release {}: {change}", release.name),
-        undo: Some(back_to(revision, before)),
+        undo: Some(rollback_command(revision, before)),
         // Reset all values, because the packaged chart already contains them.
         command: [&command[..], &["--reset-values".to_string()]].concat(),
         chart,
@@ -360,16 +373,16 @@ async fn upgrade(
 
 fn rollback(release: &ObjectRef, revision: u32, before: &Release, to: u32, after: Release) -> ReleaseChange {
     ReleaseChange {
-        command: back_to(to, &after),
+        command: rollback_command(to, &after),
         chart: Value::Null,
         summary: format!("roll back release {} to revision {to} ({})", release.name, after.chart_name()),
         after: Some(after),
         reads: None,
-        undo: Some(back_to(revision, before)),
+        undo: Some(rollback_command(revision, before)),
     }
 }
 
-fn back_to(revision: u32, content: &Release) -> Vec<String> {
+fn rollback_command(revision: u32, content: &Release) -> Vec<String> {
     let mut command = with_force("rollback", content);
     command.insert(1, revision.to_string());
     command
@@ -379,7 +392,7 @@ fn back_to(revision: u32, content: &Release) -> Vec<String> {
 /// Without this flag, Helm would fail if another tool has changed a field.
 /// Overwriting such changes is correct, because people have approved the new values.
 fn with_force(command: &str, content: &Release) -> Vec<String> {
-    let force = content.is_server_side().then_some(FORCE);
+    let force = content.is_server_side().then_some(FORCE_CONFLICTS);
     std::iter::once(command).chain(force).map(String::from).collect()
 }
 
@@ -410,8 +423,9 @@ async fn render(
         let values = helm::unambiguous(context.cluster, values).await?;
         let kept = helm::protect_secrets(context.cluster, &chart, before, &set, &values).await?;
         let command = [command, &set].concat();
-        let knows = |revision: &Release| helm::is_harmless(&chart, before, revision);
-        let rendered = helm::render(context.cluster, release, &command, &chart, &values, &knows).await?;
+        let is_harmless = |revision: &Release| helm::is_harmless(&chart, before, revision);
+        let rendered =
+            helm::render(context.cluster, release, &command, &chart, &values, &is_harmless).await?;
         helm::check_copies(before, &rendered.release, &kept).map(|()| rendered)
     };
     rendered.await.map_err(|why| PlanError::Invalid(helm::for_people(&why, &secrets)))
@@ -441,9 +455,13 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupted_installation_cannot_be_rolled_back() {
-        assert!(pending("web", "pending-install").contains("helm-uninstall"));
-        assert!(pending("web", "pending-upgrade").contains("helm-rollback"));
+    fn a_release_that_helm_cannot_upgrade_gets_advice_that_works() {
+        let advice = |status| why_not_upgradable("web", status);
+        for status in ["pending-install", "uninstalling", "uninstalled"] {
+            assert!(advice(status).unwrap().contains("helm-uninstall"), "{status}");
+        }
+        assert!(advice("pending-upgrade").unwrap().contains("helm-rollback"));
+        assert_eq!([advice("deployed"), advice("failed")], [None, None]);
     }
 
     #[test]

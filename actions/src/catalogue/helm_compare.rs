@@ -5,6 +5,7 @@ use super::helm_impact::{
     hidden_copies, hooked, hooks, impact, is_shown, only_new,
 };
 use super::prelude::*;
+use crate::cluster::hide_in_warnings;
 use crate::helm::{self, Release};
 use crate::objects::Secrets;
 use crate::policy::{Access, Scope};
@@ -20,13 +21,14 @@ pub struct Transition<'a> {
     pub asked: HelmCommand,
     pub old: &'a Release,
     pub new: &'a Release,
-    /// How many objects `helm` tried to read from the cluster. Too many reads show that the chart
-    /// uses the template function `lookup`. `None` turns this check off.
+    /// How many objects `helm` tried to read from the cluster while it rendered the chart. `helm`
+    /// itself reads each added object once. A higher number means that the chart calls the template
+    /// function `lookup`, and Petrel refuses the chart. With `None`, Petrel skips this check.
     pub reads: Option<usize>,
     pub is_server_side: bool,
 }
 
-/// What approvers see, and what `helm` may do.
+/// The diff and impact of a Helm change, and the objects that `helm` may change or delete.
 pub struct Comparison {
     pub diff: String,
     pub blast: BlastRadius,
@@ -79,6 +81,8 @@ pub async fn compare(
     let mut blast = BlastRadius::default();
     let mut verify = Verify { conditions: Vec::new(), within_s: PATIENCE_S };
     impact(context, &changes, &hooked, &mut blast, &mut verify).await?;
+    // The dry runs are over. Their warnings can quote a manifest, as their errors can.
+    hide_in_warnings(&copies);
     blast.notes.extend(hidden_copies(namespace, &changes, &hooked, &copies));
     let mut labels = old_objects.values().map(|object| &object["metadata"]["labels"]);
     if let Some(owner) = labels.find_map(|labels| labels["helm.toolkit.fluxcd.io/name"].as_str()) {

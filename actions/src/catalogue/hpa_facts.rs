@@ -1,7 +1,7 @@
 //! Explains a proposal of `hpa` on the card.
 
 use crate::autoscaler::{ExplainedProposal, Floors};
-use forecast::capacity::{hpa::Comparison, replay::Autoscaler};
+use forecast::capacity::{hpa::ReplayComparison, replay::Autoscaler};
 use jiff::Timestamp;
 
 /// How many changes of the minimum the card lists.
@@ -32,8 +32,6 @@ pub(super) fn facts(
     // Prometheus, and can be a minute old.
     let fixed = Autoscaler { min: replicas, max: replicas, ..proposal.current.clone() };
     let now = stands.unwrap_or(&fixed);
-    let percent =
-        |share: Option<f64>| share.map_or_else(|| "unknown".into(), |s| format!("{:.0} %", 100.0 * s));
     let mut facts = vec![("Now".to_string(), bounds(now)), ("Proposed".into(), bounds(wanted))];
     if stands.is_some_and(|stands| !same_bounds(stands, &proposal.current)) {
         facts.push((
@@ -43,7 +41,7 @@ pub(super) fn facts(
     }
     if let Some((end, steps)) = floors.and_then(|floors| floors.to_come().split_last()) {
         let step =
-            |(at, replicas): &(Timestamp, u32)| format!("{replicas} from {}", at.strftime("%b %d %H:%M"));
+            |(at, replicas): &(Timestamp, u32)| format!("{replicas} from {} UTC", at.strftime("%b %d %H:%M"));
         let mut words: Vec<String> = steps.iter().take(STEPS_SHOWN).map(step).collect();
         if steps.len() > STEPS_SHOWN {
             words.push(format!("{} more", steps.len() - STEPS_SHOWN));
@@ -51,17 +49,6 @@ pub(super) fn facts(
         words.push(format!("back to {} at {} UTC", end.1, end.0.strftime("%b %d %H:%M")));
         facts.push(("Scheduled minimum".into(), words.join(", ")));
     }
-    let outcome = |comparison: &Comparison| {
-        let (now, then) = (&comparison.current, &comparison.proposed);
-        format!(
-            "cost {:+.0} %, slack {:.0} % instead of {:.0} %, short of capacity {:.0} instead of {:.0} min",
-            -100.0 * comparison.saving(),
-            100.0 * then.slack,
-            100.0 * now.slack,
-            then.under_minutes,
-            now.under_minutes
-        )
-    };
     facts.push((format!("Last {:.0} h, simulated", proposal.past.current.hours), outcome(&proposal.past)));
     if proposal.expected.current.hours > 0.0 {
         facts.push((
@@ -70,12 +57,13 @@ pub(super) fn facts(
         ));
     }
     if let Some(record) = proposal.record {
+        let error = record.mape.or(record.wape);
+        let error = error.map(|error| format!("was off by {:.0} % on average, and ", 100.0 * error));
         facts.push((
             "Forecast".into(),
             format!(
-                "MAPE {}, WAPE {}, 95 % interval covered {:.0} % of values",
-                percent(record.mape),
-                percent(record.wape),
+                "in a test with past load, it {}had {:.0} % of the values in its expected range",
+                error.unwrap_or_default(),
                 100.0 * record.coverage
             ),
         ));
@@ -95,4 +83,37 @@ pub(super) fn facts(
     }
     facts.push(("Pod start-up".into(), format!("{} s", study.pod.start_up.as_secs())));
     facts
+}
+
+/// Lists what the proposal changes in a simulation. Omits numbers that are equal after rounding.
+fn outcome(comparison: &ReplayComparison) -> String {
+    let (now, then) = (&comparison.current, &comparison.proposed);
+    let saving = (100.0 * comparison.saving()).round();
+    let direction = if saving > 0.0 { "less" } else { "more" };
+    let cost = (saving != 0.0).then(|| format!("costs {} % {direction}", saving.abs()));
+    let change = |what: &str, then: f64, now: f64, unit: &str| {
+        let (then, now) = (then.round(), now.round());
+        (then != now).then(|| format!("{what} {then} {unit} instead of {now} {unit}"))
+    };
+    let unused = change("unused capacity", 100.0 * then.slack, 100.0 * now.slack, "%");
+    let short = change("too few pods for", then.under_minutes, now.under_minutes, "min");
+    let changes: Vec<String> = [cost, unused, short].into_iter().flatten().collect();
+    if changes.is_empty() { "no difference".into() } else { changes.join(", ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use forecast::capacity::replay::ReplayOutcome;
+
+    #[test]
+    fn a_comparison_lists_only_differences() {
+        let current = ReplayOutcome { requested: 100.0, slack: 0.6, ..ReplayOutcome::default() };
+        let said = |proposed| outcome(&ReplayComparison { current, proposed });
+        assert_eq!(said(current), "no difference");
+        let cheaper = ReplayOutcome { requested: 80.0, slack: 0.5, under_minutes: 0.2, ..current };
+        assert_eq!(said(cheaper), "costs 20 % less, unused capacity 50 % instead of 60 %");
+        let short = ReplayOutcome { requested: 110.0, under_minutes: 3.0, ..current };
+        assert_eq!(said(short), "costs 10 % more, too few pods for 3 min instead of 0 min");
+    }
 }

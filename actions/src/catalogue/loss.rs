@@ -1,12 +1,10 @@
 //! Finds what Kubernetes destroys because of a change, although no step of the plan deletes it.
 
 use super::workload::pods;
-use crate::json::items;
+use crate::json::{any_text, items};
 use ledger::{BlastRadius, ObjectRef};
 use serde_json::Value;
 
-/// [`check_temporary`] recognises warnings about deleted volume claims by this ending.
-const WITH_DATA: &str = "with all their data";
 const EVICTS: &str =
     "evicts all pods that do not tolerate its NoExecute taint, and ignores disruption budgets";
 
@@ -30,13 +28,21 @@ pub fn warn(object: &ObjectRef, before: &Value, after: &Value, blast: &mut Blast
 /// Returns a warning if an autoscaler of this workload would cause the deletion of volume claims.
 pub fn by_autoscaler(workload: &Value) -> Option<String> {
     deletes_claims(workload, "whenScaled")
-        .then(|| format!("when the HPA removes pods, the StatefulSet deletes their claims, {WITH_DATA}"))
+        .then(|| data_loss("when the HPA removes pods, the StatefulSet deletes their claims"))
 }
 
 /// Adds a warning that a person must read before the change runs.
 pub fn demand_approval(warning: String, blast: &mut BlastRadius) {
     blast.notes.push(warning.clone());
     blast.with_person = Some(warning);
+}
+
+const WITH_DATA: &str = ", with all their data";
+
+/// Returns a warning about deleted volume claims, which [`check_temporary`] recognises by its
+/// ending. So the check works wherever the warning is copied, such as into the plan of a runbook.
+fn data_loss(what: &str) -> String {
+    format!("{what}{WITH_DATA}")
 }
 
 /// Fails if a change or its undo deletes volume claims, because the data would not come back.
@@ -55,7 +61,7 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<String> {
         // runs. Only an undo starts from a formula, and restoring the old taints needs no warning.
         "Node" if before["spec"]["taints"].is_object() => None,
         "Node" if after["spec"]["taints"].is_object() => {
-            after["spec"]["taints"].to_string().contains("NoExecute").then(|| EVICTS.to_string())
+            any_text(&after["spec"]["taints"], |text| text == "NoExecute").then(|| EVICTS.to_string())
         }
         "Node" => {
             let evicts = |taint: &&Value| taint["effect"] == "NoExecute";
@@ -77,8 +83,7 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<String> {
 /// Describes the volume claims that a StatefulSet deletes because of its retention policy.
 fn claims(before: &Value, after: &Value) -> Option<String> {
     if after.is_null() {
-        return deletes_claims(before, "whenDeleted")
-            .then(|| format!("deletes its volume claims, {WITH_DATA}"));
+        return deletes_claims(before, "whenDeleted").then(|| data_loss("deletes its volume claims"));
     }
     if !deletes_claims(after, "whenScaled") {
         return None;
@@ -86,7 +91,7 @@ fn claims(before: &Value, after: &Value) -> Option<String> {
     // If `replicas` is an object, it is a runbook's formula, whose value is unknown until the step
     // runs. Assume that it may remove pods.
     if after["spec"]["replicas"].is_object() && after["spec"]["replicas"] != before["spec"]["replicas"] {
-        return Some(format!("deletes the volume claims of any pods that it removes, {WITH_DATA}"));
+        return Some(data_loss("deletes the volume claims of any pods that it removes"));
     }
     let ordinals = |set: &Value| {
         let first = set["spec"]["ordinals"]["start"].as_u64().unwrap_or(0);
@@ -95,7 +100,7 @@ fn claims(before: &Value, after: &Value) -> Option<String> {
     let ((first, end), (new_first, new_end)) = (ordinals(before), ordinals(after));
     let kept = end.min(new_end).saturating_sub(first.max(new_first));
     let removed = end - first - kept;
-    (removed > 0).then(|| format!("deletes the volume claims of {}, {WITH_DATA}", pods(removed as u32)))
+    (removed > 0).then(|| data_loss(&format!("deletes the volume claims of {}", pods(removed as u32))))
 }
 
 fn deletes_claims(set: &Value, when: &str) -> bool {
@@ -137,7 +142,12 @@ mod tests {
         assert_eq!(blast("StatefulSet", &set(3, 0, deleted), &set(1, 0, deleted)), BlastRadius::default());
         assert_eq!(blast("StatefulSet", &set(3, 0, scaled), &set(3, 0, scaled)), BlastRadius::default());
         assert_eq!(blast("StatefulSet", &set(3, 0, scaled), &Value::Null), BlastRadius::default());
-        assert!(by_autoscaler(&set(3, 0, scaled)).is_some() && by_autoscaler(&set(3, 0, deleted)).is_none());
+        for (when, may_be_temporary) in [(scaled, false), (deleted, true)] {
+            let notes = Vec::from_iter(by_autoscaler(&set(3, 0, when)));
+            assert_eq!(notes.is_empty(), may_be_temporary);
+            let blast = BlastRadius { notes, ..BlastRadius::default() };
+            assert_eq!(check_temporary(&blast).is_ok(), may_be_temporary);
+        }
     }
 
     #[test]
@@ -153,6 +163,12 @@ mod tests {
         let needs_person = |from: &str, to: &str| blast("Node", &node(from), &node(to)).with_person.is_some();
         assert!(needs_person("NoSchedule", "NoExecute"));
         assert!(!needs_person("NoExecute", "NoExecute") && !needs_person("NoExecute", "NoSchedule"));
+        let formula_needs_person = |taint: Value| {
+            let taints = ledger::placeholder(&ledger::Formula::Value(json!([taint])));
+            blast("Node", &node("NoSchedule"), &json!({"spec": {"taints": taints}})).with_person.is_some()
+        };
+        assert!(formula_needs_person(json!({"key": "k", "effect": "NoExecute"})));
+        assert!(!formula_needs_person(json!({"key": "NoExecute-later", "effect": "NoSchedule"})));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 mod action;
 mod apply;
-mod change;
+pub(crate) mod change;
 mod chosen;
 mod config_set;
 mod definition;
@@ -50,7 +50,7 @@ mod workload;
 use crate::compute::compute;
 use crate::objects::{MAY_RUN, mask_object};
 use crate::secret::hide;
-use ledger::{BlastRadius, Keys, Plan, Risk, Shown, changed_lines};
+use ledger::{BlastRadius, Keys, MaskedPlanWithDigest, Plan, Risk, changed_lines};
 use serde_json::Value;
 
 pub use action::{Action, PlanContext, PlanError, Result};
@@ -102,7 +102,7 @@ pub fn catalogue() -> Vec<&'static dyn Action> {
 }
 
 /// Returns the plan without secrets, as people see it, and the digest that they approve.
-pub fn shown(plan: &Plan, keys: &Keys) -> Shown {
+pub fn shown(plan: &Plan, keys: &Keys) -> MaskedPlanWithDigest {
     let mut shown = compute(plan.diff.len(), || plan.shown(keys, mask_object));
     shown.plan.parameters = without_files(&plan.action, &plan.parameters);
     // Hide secrets in notes and facts too, because they can quote text from the cluster, such as

@@ -31,7 +31,7 @@ pub(super) struct RolledBackRevision {
 }
 
 /// One period in which a workload ran a revision.
-pub(super) struct Release<'a> {
+pub(super) struct RollbackTarget<'a> {
     pub revision: &'a PodRevision,
     /// The template of the revision, without the changes of attempts.
     pub template: Value,
@@ -57,7 +57,7 @@ pub(super) async fn own_changes(
         let plan = &request.plan;
         let has_failed = request.state == RequestState::RolledBack;
         let is_temporary = plan.flow.undo == UndoWhen::Always && !ledger.is_merged(request.id).await?;
-        let is_attempt = has_failed || is_temporary || plan.fault().is_some();
+        let is_attempt = has_failed || is_temporary || plan.is_drill();
         let went_back = plan.action == "rollback" && plan.parameters["to"].is_null();
         if !is_attempt && !went_back {
             continue;
@@ -99,7 +99,7 @@ pub(super) fn previous_release<'a>(
     workload: &Value,
     revisions: &'a [PodRevision],
     attempts: &[u64],
-) -> Option<Release<'a>> {
+) -> Option<RollbackTarget<'a>> {
     let history = history(workload, revisions, attempts);
     // Take the current template from the newest revision if possible. The workload's own template
     // may equal no revision, because an older API server wrote different defaults.
@@ -115,24 +115,25 @@ pub(super) fn previous_release<'a>(
     }
     let release = without_restart(&previous.template);
     let same = revisions.iter().rfind(|revision| without_restart(&revision.template) == release);
-    Some(same.map_or(previous, Release::of))
+    Some(same.map_or(previous, RollbackTarget::of))
 }
 
-impl Release<'_> {
-    pub fn of(revision: &PodRevision) -> Release<'_> {
-        Release { revision, template: revision.template.clone() }
+impl RollbackTarget<'_> {
+    pub fn of(revision: &PodRevision) -> RollbackTarget<'_> {
+        RollbackTarget { revision, template: revision.template.clone() }
     }
 }
 
 /// Returns what the workload has run, oldest first, as if the attempts had not happened.
-fn history<'a>(workload: &Value, revisions: &'a [PodRevision], attempts: &[u64]) -> Vec<Release<'a>> {
+fn history<'a>(workload: &Value, revisions: &'a [PodRevision], attempts: &[u64]) -> Vec<RollbackTarget<'a>> {
     if workload["kind"] != "Deployment" {
         return history_without_numbers(workload, revisions);
     }
     let uses = |revision: &'a PodRevision| revision.numbers().map(move |number| (number, revision));
     let mut uses: Vec<(u64, &PodRevision)> = revisions.iter().flat_map(uses).collect();
     uses.sort_by_key(|(number, _)| *number);
-    let mut history: Vec<Release> = uses.iter().map(|(_, revision)| Release::of(revision)).collect();
+    let mut history: Vec<RollbackTarget> =
+        uses.iter().map(|(_, revision)| RollbackTarget::of(revision)).collect();
     let Some(current) = history.pop() else { return history };
     for attempt in attempts {
         let position = |wanted: u64| uses[..history.len()].iter().position(|(number, _)| *number == wanted);
@@ -154,10 +155,10 @@ fn history<'a>(workload: &Value, revisions: &'a [PodRevision], attempts: &[u64])
 
 /// Returns the releases of a StatefulSet or DaemonSet. If Petrel's last change was an undo, leaves
 /// out the revisions that were created after the restored one.
-fn history_without_numbers<'a>(workload: &Value, revisions: &'a [PodRevision]) -> Vec<Release<'a>> {
+fn history_without_numbers<'a>(workload: &Value, revisions: &'a [PodRevision]) -> Vec<RollbackTarget<'a>> {
     let restored = revisions.last().filter(|_| was_undone(workload));
     let releases = revisions.iter().filter(|one| restored.is_none_or(|restored| one.age() <= restored.age()));
-    releases.map(Release::of).collect()
+    releases.map(RollbackTarget::of).collect()
 }
 
 /// Returns true if Petrel's last change of the workload was an undo.

@@ -3,6 +3,7 @@
 use super::apply::{NO_REPLICA, scales_to_zero};
 use super::{change::merge_patch, prelude::*};
 use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, RbacResource, SERVICES};
+use crate::json::any_text;
 use crate::objects::configured;
 use crate::secret::find;
 use crate::watcher;
@@ -185,7 +186,7 @@ fn restored(
             let (first, rest) = (texts[0], secrets.into_iter().zip(&texts[1..]));
             Ok(rest.fold(first.to_string(), |text, (secret, after)| text + secret + after).into())
         }
-        _ if wanted.to_string().contains(HASHED) => Err(field.into()),
+        _ if any_text(wanted, |text| text.contains(HASHED)) => Err(field.into()),
         _ => Ok(wanted.clone()),
     }
 }

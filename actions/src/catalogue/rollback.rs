@@ -1,7 +1,7 @@
 //! `rollback` returns a workload to the pod template of an earlier revision.
 
 use super::previous_release::{
-    OwnChanges, Release, is_uncertain, own_changes, previous_release, without_restart,
+    OwnChanges, RollbackTarget, is_uncertain, own_changes, previous_release, without_restart,
 };
 use super::{change::strategic_patch, prelude::*};
 use crate::cluster::ClusterError;
@@ -58,7 +58,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let to = context.parameters["to"].as_u64();
     let own = own_changes(context, &subject).await.map_err(|error| PlanError::Busy(error.to_string()))?;
     let chosen = match to {
-        Some(to) => find_revision(&revisions, to).map(Release::of),
+        Some(to) => find_revision(&revisions, to).map(RollbackTarget::of),
         None => previous_release(&subject.object, &revisions, &own.attempts)
             .ok_or_else(|| no_release_text(&revisions)),
     };
@@ -78,7 +78,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 
 /// Drafts the rollback to `release` with a dry run. Fails if the workload already runs this
 /// release, or if a patch cannot restore its template.
-async fn draft_rollback(subject: &LiveTarget, release: &Release<'_>) -> Result<Draft> {
+async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> Result<Draft> {
     let (wanted, template) = (release.revision, &release.template);
     let (number, current) = (wanted.number, canonical(subject.template()));
     if *template == current {
@@ -120,10 +120,10 @@ async fn warn_of_faults(
     blast: &mut BlastRadius,
 ) {
     let number = wanted.number;
-    let known = own.rolled_back.iter().find(|known| known.number == number);
-    if known.is_some() || was_rolled_back(revisions, wanted) {
-        let by = known.map(|known| {
-            format!(" by request {} at {}", known.by.short(), known.at.strftime("%Y-%m-%d %H:%M:%S UTC"))
+    let earlier = own.rolled_back.iter().find(|earlier| earlier.number == number);
+    if earlier.is_some() || was_rolled_back(revisions, wanted) {
+        let by = earlier.map(|earlier| {
+            format!(" by request {} at {}", earlier.by.short(), earlier.at.strftime("%Y-%m-%d %H:%M:%S UTC"))
         });
         let warning = format!(
             "this brings back a release that was rolled back{}; unless the fault of revision {number} is fixed, choose another revision with --to",

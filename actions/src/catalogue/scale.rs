@@ -134,9 +134,9 @@ async fn impact(subject: &LiveTarget, now: u32, wanted: u32) -> Result<(BlastRad
     if wanted == 0 {
         blast.notes.push(super::apply::NO_REPLICA.into());
     } else if failing > 0 {
+        blast.was_failing = true;
         blast.notes.push(format!(
-            "{} ({failing} of {}); if they still fail after the scaling, Petrel undoes it",
-            BlastRadius::ALREADY_FAILING,
+            "pods are already failing ({failing} of {}); if they still fail after the scaling, Petrel undoes it",
             pods.len()
         ));
     }

@@ -79,7 +79,7 @@ pub async fn in_effect(context: &PlanContext<'_>) -> Result<Vec<Request>, PlanEr
 /// Fails if a drill is running, or if another temporary change affects the same fields. At its end,
 /// the new change would restore their temporary values, and so make them permanent.
 async fn check_overlap(context: &PlanContext<'_>, plan: &Plan) -> Result<(), PlanError> {
-    if let Some(drill) = running(context).await?.iter().find(|other| other.plan.fault().is_some()) {
+    if let Some(drill) = running(context).await?.iter().find(|other| other.plan.is_drill()) {
         return Err(PlanError::Occupied(format!(
             "drill {} is running, and the end of a temporary change would bring its fault back; leave out --for",
             drill.id.short()

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
-/// How many points in time are compared.
+/// Target number of samples for comparing the load with the forecast.
 const STEPS: u32 = 60;
 const MIN_STEP: Duration = Duration::from_secs(5);
 

@@ -41,4 +41,4 @@ pub use path::{is_dns_label, is_dns_subdomain};
 pub use pool::PoolConfig;
 pub use registry::{Cluster, Clusters};
 pub use user::{KubernetesUser, RESERVED, names_of};
-pub(crate) use warning::{add_warnings, with_warnings};
+pub(crate) use warning::{add_warnings, hide_in_warnings, with_warnings};

@@ -6,8 +6,8 @@ use crate::policy::{Policy, Who};
 use crate::secret::hide_typed;
 use jiff::Timestamp;
 use ledger::{
-    Actor, Asks, Decided, Decision, Digest, GivenChoice, LedgerError, Quorum, Refusal, Request, RequestId,
-    Run, RunChoice, RunQuestion,
+    Actor, Decided, Decision, Digest, GivenChoice, LedgerError, QuestionKind, Quorum, Refusal, Request,
+    RequestId, Run, RunChoice, RunQuestion,
 };
 use serde_json::json;
 
@@ -54,14 +54,14 @@ impl Gate {
         };
         if choice == RunChoice::Skip && reason.is_none() {
             let reason = "Say why the step can be skipped: skip ID --why \"...\".".into();
-            return Ok(Decided::Refused(Refusal::Policy { reason }));
+            return Ok(Decided::Refused(Refusal::Invalid { reason }));
         }
         let asked = view.run.as_ref().and_then(Run::asks);
         if let Err(refusal) = self.may_answer(&policy, &who, actor, &view.request, asked, choice, now) {
             return Ok(Decided::Refused(refusal));
         }
         let mut groups = policy.voting_groups(&who);
-        if let Some(Asks::Approval { quorum, .. }) = asked.map(|asked| &asked.asks) {
+        if let Some(QuestionKind::Approval { quorum, .. }) = asked.map(|asked| &asked.asks) {
             let requester = &view.request.ask.person;
             groups.extend(policy.stands_in_for(&who, requester, &quorum.groups, quorum.votes));
         }
@@ -89,9 +89,11 @@ impl Gate {
             return Err(Refusal::Policy { reason: "Only people can approve.".into() });
         }
         let approvers: Option<&Quorum> = match (choice, asked.map(|asked| &asked.asks), &request.decision) {
-            (RunChoice::Approve | RunChoice::Deny, Some(Asks::Approval { quorum, .. }), _) => Some(quorum),
+            (RunChoice::Approve | RunChoice::Deny, Some(QuestionKind::Approval { quorum, .. }), _) => {
+                Some(quorum)
+            }
             // Skipping an undo step keeps an approved change, so it needs no approver.
-            (RunChoice::Skip, Some(Asks::Overwrite { .. }), _) => None,
+            (RunChoice::Skip, Some(QuestionKind::Overwrite { .. }), _) => None,
             (RunChoice::Skip, _, Decision::Needs { quorum, .. }) => Some(quorum),
             _ => None,
         };

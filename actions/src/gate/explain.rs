@@ -2,7 +2,6 @@
 
 use super::{Gate, PlannedRequest, Unplanned, stranger};
 use crate::policy::{Explained, Facts, RequestFacts};
-use crate::secret::hide;
 use crate::{cluster, identity};
 use jiff::Timestamp;
 use ledger::{Actor, Ask, Decision, LedgerError, MaskedPlan, RequestId};
@@ -40,10 +39,7 @@ impl Gate {
                 let explained = policy.decide(Facts { asked, plan: &shown.plan });
                 Explanation::Decided(Box::new(shown.plan), explained)
             }
-            Err(Unplanned::NotFound(why) | Unplanned::NoPlan(why) | Unplanned::NoChange(why)) => {
-                Explanation::NoPlan(hide(&why))
-            }
-            Err(Unplanned::Refused(refusal)) => Explanation::NoPlan(refusal.to_string()),
+            Err(Unplanned::Rejected(answer)) => Explanation::NoPlan(answer.rejection().unwrap_or_default()),
             Err(Unplanned::RefusedByRule { rule, reason, trace, obstacle }) => {
                 Explanation::Refused(Explained {
                     decision: Decision::Refuse { rule, reason },

@@ -14,7 +14,7 @@ impl Gate {
         &self,
         id: RequestId,
         ask: &mut Ask,
-        with_files: &Value,
+        full_parameters: &Value,
         who: &Who,
         policy: &Policy,
         now: Timestamp,
@@ -23,18 +23,18 @@ impl Gate {
             Some(false) => ask.target.namespace = None,
             Some(true) if ask.target.namespace.is_none() => {
                 let (kind, name) = (&ask.target.kind, &ask.target.name);
-                return Err(Unplanned::NoPlan(format!("add the namespace of {kind} {name} with -n")));
+                return Err(Unplanned::no_plan(format!("add the namespace of {kind} {name} with -n")));
             }
             _ => {}
         }
-        let planned = self.plan(id, ask, with_files, who, policy, now).await?;
+        let planned = self.plan(id, ask, full_parameters, who, policy, now).await?;
         if planned.plan.target.namespace.is_some() || ask.target.namespace.is_none() {
             return Ok(planned);
         }
         // Only planning has revealed that the target is cluster-scoped.
         // Plan again without the namespace, so that no check sees it.
         ask.target.namespace = None;
-        self.plan(id, ask, with_files, who, policy, now).await
+        self.plan(id, ask, full_parameters, who, policy, now).await
     }
 
     /// Returns whether the target of a runbook has a namespace. Reads only the cluster's kinds.

@@ -48,6 +48,10 @@ pub(super) fn is_same_command(request: &Request, new: &Ask, keys: &Keys, now: Ti
         && has_same_start
 }
 
+pub(super) fn has_file(ask: &Ask) -> bool {
+    file(&ask.action, &ask.parameters).is_some()
+}
+
 /// Returns the parameter and the text of the attached file.
 fn file<'a>(action: &str, parameters: &'a Value) -> Option<(String, &'a str)> {
     let name = catalogue::action(action)?.definition().file()?.key();

@@ -1,48 +1,30 @@
 //! Makes a healing rule's change temporary if Argo CD or Flux would revert it. The request's card
 //! then offers a pull request that makes the change permanent.
 
-use super::{Gate, PlannedRequest, Unplanned};
+use super::{Gate, PlannedRequest};
 use crate::catalogue;
 use crate::policy::{Policy, Who};
 use jiff::Timestamp;
-use ledger::{Ask, Decision, RequestId};
+use ledger::{Ask, RequestId};
 
 /// Seconds until Petrel reverts a temporary change. People need this time for the pull request.
 const LASTS_S: u64 = 2 * 3600;
 
 impl Gate {
-    /// Makes the change of a healing rule temporary if a GitOps tool would revert it.
-    /// Also makes it temporary if the policy demands a pull request.
-    /// Keeps the plan if a temporary change is not possible.
-    pub(super) async fn make_temporary(
+    /// Returns the temporary form of a request with its plan, or `None` if there is none.
+    pub(super) async fn plan_temporary(
         &self,
         id: RequestId,
-        ask: &mut Ask,
+        ask: &Ask,
         who: &Who,
         policy: &Policy,
-        planned: Result<PlannedRequest, Unplanned>,
         now: Timestamp,
-    ) -> Result<PlannedRequest, Unplanned> {
-        let is_temporary = match &planned {
-            _ if !ask.actor.is_alert() => false,
-            Ok(planned) => planned.plan.blast.reverted_in_s.is_some(),
-            Err(Unplanned::RefusedByRule { rule, reason, .. }) => {
-                Decision::Refuse { rule: rule.clone(), reason: reason.clone() }.needs_pull_request()
-            }
-            Err(_) => false,
-        };
-        let Some(action) = catalogue::action(&ask.action).filter(|_| is_temporary) else { return planned };
-        let Some(parameters) = catalogue::temporarily(action, &ask.parameters, LASTS_S) else {
-            return planned;
-        };
+    ) -> Option<(Ask, PlannedRequest)> {
+        let action = catalogue::action(&ask.action)?;
+        let parameters = catalogue::temporarily(action, &ask.parameters, LASTS_S)?;
         let line = action.definition().line(&ask.target, &parameters);
         let temporary = Ask { parameters, line, ..ask.clone() };
-        match self.plan(id, &temporary, &temporary.parameters, who, policy, now).await {
-            Ok(again) => {
-                *ask = temporary;
-                Ok(again)
-            }
-            Err(_) => planned,
-        }
+        let planned = self.plan(id, &temporary, &temporary.parameters, who, policy, now).await.ok()?;
+        Some((temporary, planned))
     }
 }

@@ -6,8 +6,8 @@ use crate::secret::hide_typed;
 use crate::{identity, trace};
 use jiff::Timestamp;
 use ledger::{
-    Actor, Asks, ConcurrencyLimit, Decided, Decision, Digest, LedgerError, LimitReached, Refusal, Request,
-    RequestId, RequestState, RequestView, Run, RunChoice, Start, Verdict, Vote, Voted,
+    Actor, Decided, Decision, Digest, LedgerError, QuestionKind, Refusal, Request, RequestId, RequestState,
+    RequestView, Run, RunChoice, Start, Verdict, Vote,
 };
 use serde_json::json;
 use tracing::{Instrument, debug_span};
@@ -137,23 +137,14 @@ impl Gate {
             typed: ballot.typed.as_deref().map(hide_typed),
             at: now,
         };
-        Ok(match self.ledger.vote(ballot.request, &vote, &start).await? {
-            Voted::Counted(request) => Decided::Accepted(request),
-            Voted::Refused(refusal) => Decided::Refused(refusal),
-            Voted::LimitReached(LimitReached { limit: ConcurrencyLimit { cap, at_once, .. }, at_work }) => {
-                let reason = format!(
-                    "The cap \"{cap}\" allows {at_once} running requests, and {at_work} are running. Approve again when one has ended."
-                );
-                Decided::Refused(Refusal::Policy { reason })
-            }
-        })
+        self.ledger.vote(ballot.request, &vote, &start).await
     }
 }
 
 /// Returns true if a started run asks people to approve its remaining steps.
 fn asks_approval(view: &RequestView) -> bool {
     let asked = view.run.as_ref().and_then(Run::asks);
-    asked.is_some_and(|asked| matches!(asked.asks, Asks::Approval { .. }))
+    asked.is_some_and(|asked| matches!(asked.asks, QuestionKind::Approval { .. }))
 }
 
 fn read_digest(text: &str) -> Option<Digest> {

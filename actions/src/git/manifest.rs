@@ -110,7 +110,7 @@ fn leaves(
 }
 
 /// Positions of values in a file, each with its new value.
-type Places = Vec<(Range<usize>, Value)>;
+type TextEdits = Vec<(Range<usize>, Value)>;
 
 /// Returns the changed files. `values` maps fields of workloads to Helm values:
 /// `checkout.replicas` to `web.replicaCount`.
@@ -209,7 +209,7 @@ fn apply(
     }
 }
 
-fn place(node: Option<&YamlNode>, new: impl Into<Value>) -> Places {
+fn place(node: Option<&YamlNode>, new: impl Into<Value>) -> TextEdits {
     match node {
         Some(YamlNode::Scalar { at, .. }) => vec![(at.clone(), new.into())],
         _ => Vec::new(),
@@ -225,7 +225,7 @@ fn is_about(document: &YamlNode, object: &ObjectRef) -> bool {
             .is_none_or(|namespace| object.namespace.as_deref() == Some(namespace))
 }
 
-fn in_manifest(document: &YamlNode, object: &ObjectRef, change: &ManifestChange) -> Places {
+fn in_manifest(document: &YamlNode, object: &ObjectRef, change: &ManifestChange) -> TextEdits {
     let field = document.at(change.path.iter().map(String::as_str));
     place(field.filter(|_| is_about(document, object)), change.new.clone())
 }
@@ -266,7 +266,7 @@ fn in_kustomization(
     document: &YamlNode,
     object: &ObjectRef,
     change: &ManifestChange,
-) -> Result<Places, String> {
+) -> Result<TextEdits, String> {
     if change.path == ["spec", "replicas"] {
         let count = document.at(["replicas", object.name.as_str(), "count"].into_iter());
         return Ok(place(count, change.new.clone()));
@@ -288,7 +288,7 @@ fn in_kustomization(
 }
 
 /// Fails if the value belongs to another image than the changed one, or cannot hold the new image.
-fn in_values(document: &YamlNode, path: &str, change: &ManifestChange) -> Result<Places, String> {
+fn in_values(document: &YamlNode, path: &str, change: &ManifestChange) -> Result<TextEdits, String> {
     let field = document.at(path.split('.'));
     let (Some(YamlNode::Scalar { text, .. }), Some(new), "image") =
         (field, change.new.as_str(), change.last())

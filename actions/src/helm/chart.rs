@@ -215,7 +215,7 @@ pub fn archive(chart: &Value, key: &str) -> std::io::Result<Vec<u8>> {
 /// `helm` would read every file and call every address that the schema names.
 pub fn schema(rendered: &Release) -> Option<Value> {
     let text = BASE64_STANDARD.decode(rendered.chart.schema.as_ref()?).ok()?;
-    crate::json::read(&text).ok().filter(is_complete)
+    crate::json::read(&text).ok().filter(is_self_contained)
 }
 
 /// Returns a chart without templates. With it, `helm` checks the values of another chart.
@@ -228,8 +228,9 @@ pub fn only_values(rendered: &Release, schema: &Value) -> std::io::Result<Vec<u8
     ])
 }
 
-/// Returns true if a JSON Schema refers only to itself.
-fn is_complete(schema: &Value) -> bool {
+/// Returns true if `helm` can use a JSON Schema without loading a file or a URL. Each reference
+/// must point into the same document, and `$schema` must name a standard draft.
+fn is_self_contained(schema: &Value) -> bool {
     match schema {
         Value::Object(fields) => fields.iter().all(|(name, value)| match (name.as_str(), value) {
             ("$ref" | "$dynamicRef" | "$recursiveRef", Value::String(other)) => other.starts_with('#'),
@@ -237,9 +238,9 @@ fn is_complete(schema: &Value) -> bool {
                 let address = draft.strip_prefix("http://").or(draft.strip_prefix("https://"));
                 address.is_some_and(|address| address.starts_with("json-schema.org/"))
             }
-            _ => is_complete(value),
+            _ => is_self_contained(value),
         }),
-        Value::Array(all) => all.iter().all(is_complete),
+        Value::Array(all) => all.iter().all(is_self_contained),
         _ => true,
     }
 }
@@ -296,13 +297,13 @@ mod tests {
     #[test]
     fn a_schema_cannot_name_another_file_or_address() {
         let draft = "https://json-schema.org/draft/2020-12/schema";
-        assert!(is_complete(&json!({"$schema": draft, "properties": {"a": {"$ref": "#/$defs/a"}}})));
+        assert!(is_self_contained(&json!({"$schema": draft, "properties": {"a": {"$ref": "#/$defs/a"}}})));
         for schema in [
             json!({"$schema": "http://127.0.0.1:9090/?://json-schema.org/"}),
             json!({"$schema": "file:///etc/petrel/keys#://json-schema.org/"}),
             json!({"properties": {"a": {"$ref": "http://127.0.0.1:9090/"}}}),
         ] {
-            assert!(!is_complete(&schema), "{schema}");
+            assert!(!is_self_contained(&schema), "{schema}");
         }
     }
 

@@ -32,6 +32,13 @@ use tokio::time::timeout;
 
 /// Maximum memory of `helm` in bytes. A chart can contain endless loops.
 const MEMORY: u64 = 1 << 30;
+/// Minimum memory of `helm` in bytes. It needs about 90 MiB for an empty chart.
+const LEAST_MEMORY: u64 = 192 << 20;
+/// The bytes of the container's memory that one `helm` leaves to Petrel.
+const OWN_MEMORY: u64 = 128 << 20;
+/// The files with the container's memory limit, for cgroup v2 and v1.
+const CONTAINER_LIMITS: [&str; 2] =
+    ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
 /// Maximum output of `helm` in bytes.
 const LARGEST_ANSWER: u64 = 32 << 20;
 /// Maximum size of all manifests of a release in bytes. People must be able to read the plan.
@@ -259,6 +266,8 @@ async fn run(
         }
         _ => format!("cannot run helm: {error}"),
     };
+    let container = CONTAINER_LIMITS.iter().find_map(|file| std::fs::read_to_string(file).ok());
+    let bytes = memory_limit(&container.unwrap_or_default());
     let proxy = ApiProxy::open().await.map_err(failed)?;
     let mut child = Command::new(&source::settings().program)
         .args(arguments)
@@ -277,7 +286,7 @@ async fn run(
         .kill_on_drop(true)
         .spawn()
         .map_err(failed)?;
-    let limit = Rlimit { current: Some(MEMORY), maximum: Some(MEMORY) };
+    let limit = Rlimit { current: Some(bytes), maximum: Some(bytes) };
     if let Some(id) = child.id().and_then(|id| Pid::from_raw(id as i32)) {
         // An error means that `helm` has ended already.
         let _ = prlimit(Some(id), Resource::Data, limit);
@@ -295,15 +304,22 @@ async fn run(
     };
     match status.map_err(failed)?.code() {
         Some(0) => Ok(printed),
-        code => Err(reason(code, &String::from_utf8_lossy(&complaints))),
+        code => Err(reason(code, &String::from_utf8_lossy(&complaints), bytes)),
     }
 }
 
+/// Returns how many bytes one `helm` may use. `container` is the text of the cgroup's limit.
+/// `helm` must fail before the container reaches that limit, or Kubernetes kills Petrel too.
+fn memory_limit(container: &str) -> u64 {
+    let container: u64 = container.trim().parse().unwrap_or(u64::MAX);
+    container.saturating_sub(OWN_MEMORY).clamp(LEAST_MEMORY, MEMORY)
+}
+
 /// Returns why `helm` has failed. Leaves out its warnings, which can quote stored values.
-fn reason(exit_code: Option<i32>, complaints: &str) -> String {
+fn reason(exit_code: Option<i32>, complaints: &str, limit: u64) -> String {
     match format!("\n{complaints}").rsplit_once("\nError: ") {
         Some((_, why)) if exit_code == Some(1) => format!("helm: {}", without_objects(why.trim())),
-        _ => "helm has crashed; the chart may need more than 1 GB of memory".into(),
+        _ => format!("helm has crashed; the chart may need more than {} MiB of memory", limit >> 20),
     }
 }
 
@@ -335,8 +351,15 @@ mod tests {
     #[test]
     fn people_see_no_warnings_of_helm() {
         let warning = "warning: cannot overwrite table (map[note:Error: x password:a b c])\n";
-        assert_eq!(reason(Some(1), &format!("{warning}Error: no chart\n")), "helm: no chart");
-        assert!(reason(Some(2), &format!("{warning}fatal error: out of memory")).contains("has crashed"));
+        assert_eq!(reason(Some(1), &format!("{warning}Error: no chart\n"), MEMORY), "helm: no chart");
+        let crashed = reason(Some(2), &format!("{warning}fatal error: out of memory"), MEMORY);
+        assert_eq!(crashed, "helm has crashed; the chart may need more than 1024 MiB of memory");
+    }
+
+    #[test]
+    fn helm_gets_less_memory_than_its_container_has() {
+        let limits = ["536870912\n", "1000\n", "4294967296\n", "max\n", ""];
+        assert_eq!(limits.map(|container| memory_limit(container) >> 20), [384, 192, 1024, 1024, 1024]);
     }
 
     #[tokio::test]

@@ -1,7 +1,7 @@
 //! Finds accounts and pods with more permissions than they probably need.
 
 use super::facts::{ClusterFacts, namespace};
-use super::finding::{Advice, Finding, advice};
+use super::finding::{Advice, InspectionFinding, advice};
 use super::workload::workloads;
 use crate::json::items;
 use crate::objects::{node_access, text};
@@ -34,7 +34,7 @@ static PRIVILEGED: Advice = advice(
     "",
 );
 
-pub(super) fn access(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn access(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let has_all = |rule: &Value, field: &str| items(&rule[field]).any(|one| one == "*");
     let may_all = |role: &&Value| {
         items(&role["rules"])
@@ -71,7 +71,7 @@ pub(super) fn access(facts: &ClusterFacts) -> Vec<Finding> {
 }
 
 /// Finds pods with access to their node, which the Pod Security Standard `baseline` forbids.
-pub(super) fn privileges(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn privileges(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let allows =
         |space: &&Value| space["metadata"]["labels"]["pod-security.kubernetes.io/enforce"] == "privileged";
     let allowed: BTreeSet<String> =

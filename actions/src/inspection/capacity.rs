@@ -1,7 +1,7 @@
 //! Finds quotas and IP address ranges that are nearly used up.
 
 use super::facts::ClusterFacts;
-use super::finding::{Advice, Finding, advice};
+use super::finding::{Advice, InspectionFinding, advice};
 use crate::json::items;
 use crate::objects::{amount, is_live};
 use ipnet::IpNet;
@@ -29,7 +29,7 @@ static ADDRESSES: Advice = advice(
     "",
 );
 
-pub(super) fn quotas(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn quotas(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let finding = |quota: &Value| {
         let status = &quota["status"];
         let share = |name: &str| {
@@ -44,7 +44,7 @@ pub(super) fn quotas(facts: &ClusterFacts) -> Vec<Finding> {
     facts.all("ResourceQuota").filter_map(finding).collect()
 }
 
-pub(super) fn addresses(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn addresses(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let mut pods: BTreeMap<&str, usize> = BTreeMap::new();
     for pod in facts.all("Pod").filter(|pod| pod["spec"]["hostNetwork"] != true && is_live(pod)) {
         *pods.entry(pod["spec"]["nodeName"].as_str().unwrap_or_default()).or_default() += 1;

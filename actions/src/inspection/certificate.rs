@@ -1,7 +1,7 @@
 //! Finds expiring certificates of cert-manager, of the API server, and in Secrets.
 
 use super::facts::{API_SERVER, ClusterFacts};
-use super::finding::{Advice, Finding, advice};
+use super::finding::{Advice, InspectionFinding, advice};
 use crate::json::items;
 use jiff::{SignedDuration, Timestamp};
 
@@ -33,7 +33,7 @@ static NOT_ISSUED: Advice = advice(
     "",
 );
 
-pub(super) fn certificates(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn certificates(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let mut found = Vec::new();
     for object in ["Certificate", "Secret", API_SERVER].into_iter().flat_map(|kind| facts.all(kind)) {
         let status = &object["status"];

@@ -1,7 +1,7 @@
 //! Checks etcd and its backups, deprecated APIs, and the HTTP services of the configuration.
 
 use super::facts::{ClusterFacts, ENDPOINTS, ETCD_SPACE, OLD_APIS};
-use super::finding::{Advice, Finding, advice};
+use super::finding::{Advice, InspectionFinding, advice};
 use crate::json::has_condition;
 use crate::objects::text;
 use jiff::{SignedDuration, Timestamp};
@@ -55,14 +55,15 @@ static SILENT: Advice = advice(
 );
 
 /// Checks the etcd pods and their backups. Managed clusters show no etcd pods.
-pub(super) fn etcd(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn etcd(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let is_etcd = |pod: &&Value| {
         pod["metadata"]["namespace"] == "kube-system" && pod["metadata"]["labels"]["component"] == "etcd"
     };
     let members: Vec<&Value> = facts.all("Pod").filter(is_etcd).collect();
     let is_ready = |pod: &Value| has_condition(pod, "Ready");
     let down = members.iter().filter(|pod| !is_ready(pod));
-    let mut found: Vec<Finding> = down.map(|pod| ETCD_DOWN.at(pod, "the pod is not ready")).collect();
+    let mut found: Vec<InspectionFinding> =
+        down.map(|pod| ETCD_DOWN.at(pod, "the pod is not ready")).collect();
     for object in facts.all(ETCD_SPACE) {
         let share = object["sample"]["value"].as_f64().unwrap_or(0.0);
         if share >= FULL {
@@ -86,7 +87,7 @@ pub(super) fn etcd(facts: &ClusterFacts) -> Vec<Finding> {
     found
 }
 
-pub(super) fn apis(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn apis(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let Some(next) = minor(&facts.version).map(|minor| minor + 1) else { return Vec::new() };
     let finding = |object: &Value| {
         let label = |name: &str| text(object, &format!("/sample/labels/{name}"));
@@ -103,6 +104,6 @@ pub(super) fn minor(version: &str) -> Option<u32> {
     version.split('.').nth(1)?.trim_end_matches('+').parse().ok()
 }
 
-pub(super) fn endpoints(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn endpoints(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     facts.all(ENDPOINTS).map(|endpoint| SILENT.at(endpoint, text(endpoint, "/error"))).collect()
 }

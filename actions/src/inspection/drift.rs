@@ -1,7 +1,7 @@
 //! Finds objects that were changed without approval.
 
 use super::facts::{ClusterFacts, DRIFT};
-use super::finding::{Advice, Finding, advice};
+use super::finding::{Advice, InspectionFinding, advice};
 use crate::objects::text;
 
 /// The event name of these findings in healing rules.
@@ -16,6 +16,6 @@ static CHANGED: Advice = advice(
     "restore",
 );
 
-pub(super) fn drift(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn drift(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     facts.all(DRIFT).map(|object| CHANGED.at(object, text(object, "/change"))).collect()
 }

@@ -41,7 +41,7 @@ pub(super) const fn advice(
 
 /// A problem of one object that a check found.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Finding {
+pub struct InspectionFinding {
     pub advice: Cow<'static, Advice>,
     pub namespace: Option<String>,
     pub kind: String,
@@ -51,8 +51,8 @@ pub struct Finding {
 }
 
 impl Advice {
-    pub(super) fn at(&'static self, object: &Value, detail: impl AsRef<str>) -> Finding {
-        Finding {
+    pub(super) fn at(&'static self, object: &Value, detail: impl AsRef<str>) -> InspectionFinding {
+        InspectionFinding {
             advice: Cow::Borrowed(self),
             namespace: Some(text(object, "/metadata/namespace")).filter(|name| !name.is_empty()),
             kind: text(object, "/kind"),

@@ -17,7 +17,7 @@ mod tests;
 
 pub use drift::UNAPPROVED;
 pub use facts::rights;
-pub use finding::{Advice, Finding};
+pub use finding::{Advice, InspectionFinding};
 
 use crate::cluster::{Cluster, ClusterError};
 use crate::secret::hide;
@@ -35,7 +35,7 @@ pub struct Check {
     pub about: &'static str,
     /// The kinds of objects and the other facts that the check reads.
     needs: &'static [&'static str],
-    find: fn(&ClusterFacts) -> Vec<Finding>,
+    find: fn(&ClusterFacts) -> Vec<InspectionFinding>,
 }
 
 #[rustfmt::skip]
@@ -67,7 +67,7 @@ pub struct CheckOutcome {
     pub check: String,
     pub took: Duration,
     /// The findings, or the reason why the check could not run.
-    pub found: Result<Vec<Finding>, String>,
+    pub found: Result<Vec<InspectionFinding>, String>,
 }
 
 /// Reads the cluster and runs the checks. Fails if the cluster does not respond.

@@ -2,7 +2,7 @@
 
 use super::control_plane::minor;
 use super::facts::ClusterFacts;
-use super::finding::{Advice, Finding, advice};
+use super::finding::{Advice, InspectionFinding, advice};
 use crate::json::items;
 use crate::objects::text;
 use serde_json::Value;
@@ -33,7 +33,7 @@ static OLD_KUBELET: Advice = advice(
     "drain",
 );
 
-pub(super) fn nodes(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn nodes(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let mut found = Vec::new();
     for node in facts.all("Node") {
         let conditions = || items(&node["status"]["conditions"]);

@@ -1,7 +1,7 @@
 //! Checks workloads, and their Services, disruption budgets and autoscalers.
 
 use super::facts::{ClusterFacts, namespace};
-use super::finding::{Advice, Finding, advice};
+use super::finding::{Advice, InspectionFinding, advice};
 use crate::json::{has_condition, items};
 use crate::objects::{Selector, controller, text};
 use serde_json::{Value, json};
@@ -115,7 +115,7 @@ fn containers<'a>(
     workloads: impl Iterator<Item = (&'a Value, &'a Value)>,
     advice: &'static Advice,
     fault: impl Fn(&Value, &Value) -> Option<String>,
-) -> Vec<Finding> {
+) -> Vec<InspectionFinding> {
     let finding = |(object, template): (&Value, &Value)| {
         let pod = &template["spec"];
         let fault = |one: &Value| Some(format!("{}: {}", text(one, "/name"), fault(pod, one)?));
@@ -125,7 +125,7 @@ fn containers<'a>(
     workloads.filter_map(finding).collect()
 }
 
-pub(super) fn limits(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn limits(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     containers(workloads(facts), &NO_LIMITS, |pod, container| {
         let wanted = [("requests", "cpu"), ("requests", "memory"), ("limits", "memory")];
         let is_missing = |(what, of): &(&str, &str)| {
@@ -141,7 +141,7 @@ pub(super) fn limits(facts: &ClusterFacts) -> Vec<Finding> {
     })
 }
 
-pub(super) fn probes(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn probes(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     containers(served(facts), &NO_PROBE, |_, container| {
         // A container without ports, such as a log shipper, receives no requests.
         let has_port = items(&container["ports"]).next().is_some();
@@ -149,7 +149,7 @@ pub(super) fn probes(facts: &ClusterFacts) -> Vec<Finding> {
     })
 }
 
-pub(super) fn replicas(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn replicas(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let mut found = Vec::new();
     for (object, template) in served(facts).filter(|(object, _)| object["kind"] != "DaemonSet") {
         let has_budget = facts.beside(object, "PodDisruptionBudget").iter().any(|budget| {
@@ -174,7 +174,7 @@ pub(super) fn replicas(facts: &ClusterFacts) -> Vec<Finding> {
     found
 }
 
-pub(super) fn images(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn images(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let mut found = containers(workloads(facts), &NO_VERSION, |_, container| {
         let image = text(container, "/image");
         (!has_version(&image)).then_some(image)
@@ -207,7 +207,7 @@ fn workload_of(pod: &Value) -> Value {
     json!({"kind": kind, "metadata": {"name": name, "namespace": namespace(pod)}})
 }
 
-pub(super) fn services(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn services(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let is_ready = |pod: &&Value| has_condition(pod, "Ready");
     let has_selector = |service: &&Value| {
         service["spec"]["selector"].as_object().is_some_and(|selector| !selector.is_empty())
@@ -223,7 +223,7 @@ pub(super) fn services(facts: &ClusterFacts) -> Vec<Finding> {
     facts.all("Service").filter(has_selector).filter_map(finding).collect()
 }
 
-pub(super) fn autoscalers(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn autoscalers(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let finding = |autoscaler: &Value| {
         let fails = |one: &&Value| {
             let is_about_scaling = one["type"] == "AbleToScale" || one["type"] == "ScalingActive";

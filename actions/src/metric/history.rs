@@ -5,7 +5,7 @@ use super::error::Result;
 use super::range::{Range, SETTLED};
 use super::template::MetricScope;
 use crate::objects::duration;
-use forecast::{Forecast, Options, Refusal, Series, forecast};
+use forecast::{Forecast, ForecastRefusal, Options, Series, forecast};
 use jiff::Timestamp;
 use std::time::Duration;
 
@@ -68,12 +68,12 @@ impl MetricHistory {
         match forecast(&series, &Options::horizon(steps)) {
             Ok(forecast) => Ok((series, forecast)),
             // Report the limit as a duration, because people do not know the length of a step.
-            Err(Refusal::TooShort { have, need }) => {
+            Err(ForecastRefusal::TooShort { have, need }) => {
                 let lasting = |points: usize| duration((points as u64 * step.as_secs()) as i64);
                 let horizon = duration(horizon.as_secs() as i64);
                 Err(NoForecast::TooShort { have: lasting(have), horizon, need: lasting(need) })
             }
-            Err(Refusal::TooGappy { missing, total }) => Err(NoForecast::TooGappy { missing, total }),
+            Err(ForecastRefusal::TooGappy { missing, total }) => Err(NoForecast::TooGappy { missing, total }),
             Err(refusal) => Err(NoForecast::Refused(refusal.to_string())),
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::secret::{
     CommandParser, HIDDEN, ends_in_secret, find, is_no_secret, is_program, is_secret_below, is_secret_field,
-    is_secret_name, is_secret_option, replace, secret_parts,
+    is_secret_name, is_secret_option, mixes_references, replace, secret_parts,
 };
 use serde_json::{Map, Value};
 
@@ -119,6 +119,10 @@ fn mask_below(name: &str, value: &mut Value, hidden: Hidden<'_>) {
         Value::Array(items) => {
             items.iter_mut().for_each(|item| mask_below(name.trim_end_matches('s'), item, hidden));
         }
+        Value::Object(_) if mixes_references(name) => {
+            mask_leaves(name, value, hidden);
+            mask(value, hidden);
+        }
         Value::Object(fields) => {
             for (_, value) in fields.iter_mut().filter(|(field, _)| is_secret_below(name, field)) {
                 match value {
@@ -129,6 +133,21 @@ fn mask_below(name: &str, value: &mut Value, hidden: Hidden<'_>) {
             mask(value, hidden);
         }
         _ => hide_texts(value, &mut |text| named(text, hidden)),
+    }
+}
+
+/// Hides the values at any depth below `name`, except for references such as `{name: db, key: a}`.
+fn mask_leaves(name: &str, value: &mut Value, hidden: Hidden<'_>) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| mask_leaves(name, item, hidden)),
+        Value::Object(fields) => {
+            for (field, value) in fields {
+                if value.is_object() || is_secret_below(name, field) {
+                    mask_leaves(name, value, hidden);
+                }
+            }
+        }
+        _ => mask_below(name, value, hidden),
     }
 }
 
@@ -364,6 +383,9 @@ mod tests {
             "env": [{"name": "PASS", "value": "hunter2"}, {"name": "PWD", "value": "/app"}],
             "args": ["-db-password", "hunter2", "-no-auth", "-port", "80"],
             "routes": [{"path": "/tea", "action": {"pass": "tea"}}],
+            "secretEnv": {"FOO": "hunter2", "BAR": {"valueFrom": {"secretKeyRef": {"key": "a", "name": "db"}}}},
+            "credentials": {"aws": "hunter2", "gcp": {"json": "hunter2"}, "source": "Secret", "secretRef": {"name": "db"}},
+            "s3Credentials": {"accessKeyId": {"key": "a", "name": "db"}},
             "imagePullSecrets": [{"name": "registry"}],
             "secretKeyRef": {"key": "a", "name": "db"},
         });

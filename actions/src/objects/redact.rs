@@ -1,6 +1,7 @@
 //! Prepares text from a cluster for chat messages.
 
 use crate::secret::hide;
+use patrol::escaped::without_raw_colours;
 
 /// Removes control characters and hides secrets (G12).
 pub fn redact(text: &str) -> String {
@@ -9,22 +10,9 @@ pub fn redact(text: &str) -> String {
 
 /// Removes terminal colours and other control characters, except tabs and line breaks.
 pub(super) fn without_control(text: &str) -> String {
-    text.lines().map(clean_line).collect::<Vec<_>>().join("\n")
-}
-
-fn clean_line(line: &str) -> String {
-    let mut clean = String::with_capacity(line.len());
-    let mut characters = line.chars().peekable();
-    while let Some(character) = characters.next() {
-        if character == '\u{1b}' && characters.peek() == Some(&'[') {
-            // Skip a terminal control sequence, which ends with a character from `@` to `~`.
-            characters.next();
-            while characters.next().is_some_and(|character| !('@'..='~').contains(&character)) {}
-        } else if character == '\t' || !character.is_control() {
-            clean.push(character);
-        }
-    }
-    clean
+    let is_shown = |character: &char| *character == '\t' || !character.is_control();
+    let clean = |line: &str| without_raw_colours(line).chars().filter(is_shown).collect::<String>();
+    text.lines().map(clean).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
@@ -36,6 +24,7 @@ mod tests {
     fn colours_do_not_keep_a_secret_from_being_found() {
         let found = redact("\u{1b}[31mpassword\u{1b}[0m=\u{1b}[1mhunter2\u{7} ok\r\nnext");
         assert_eq!(found, "password=(hidden) ok\nnext");
+        assert_eq!(redact("\u{1b}[1mpassword\u{1b}(B\u{1b}[m=hunter2"), "password=(hidden)");
     }
 
     proptest! {

@@ -7,7 +7,7 @@ use crate::cluster::KubernetesUser;
 use cel::Env;
 use jiff::Timestamp;
 use ledger::incident::{Matcher, Silence};
-use ledger::{Actor, MaskedPlan, Person, Target};
+use ledger::{Actor, MaskedPlan, Person, Refusal, Target};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -79,6 +79,14 @@ impl Policy {
 
     pub fn is_machine(&self, person: &Person) -> bool {
         self.members.iter().any(|member| member.person == *person && !member.human)
+    }
+
+    /// Refuses a machine.
+    pub fn require_person(&self, person: &Person) -> Result<(), Refusal> {
+        match self.is_machine(person) {
+            true => Err(Refusal::Policy { reason: "Only a person can do that.".into() }),
+            false => Ok(()),
+        }
     }
 
     /// Returns the contact from the policy file whom unknown users should ask for access.

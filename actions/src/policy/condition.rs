@@ -13,16 +13,16 @@ use std::sync::Arc;
 const MAX_CONDITION_BYTES: usize = 2_000;
 
 #[derive(Clone, Debug)]
-pub(super) struct Condition {
+pub(super) struct CelCondition {
     pub text: String,
     expression: IdedExpr,
     /// See [`ConditionChecker::warnings`].
     pub warnings: Vec<ConditionError>,
 }
 
-impl Condition {
+impl CelCondition {
     /// Parses and checks a condition. Needs a large stack: see [`with_big_stack`].
-    pub fn compile(text: &str, names: &Names<'_>, env: &Arc<Env>) -> Result<Condition, ConditionError> {
+    pub fn compile(text: &str, names: &Names<'_>, env: &Arc<Env>) -> Result<CelCondition, ConditionError> {
         if text.len() > MAX_CONDITION_BYTES {
             return Err(ConditionError {
                 offset: 0,
@@ -36,7 +36,7 @@ impl Condition {
         let mut check = ConditionChecker::new(names, env, program.source_info());
         check.check_condition(program.expression())?;
         let (expression, warnings) = (program.expression().clone(), check.warnings);
-        Ok(Condition { text: text.to_string(), expression, warnings })
+        Ok(CelCondition { text: text.to_string(), expression, warnings })
     }
 
     /// Evaluates the condition. The error says what could not be evaluated.
@@ -83,7 +83,7 @@ pub(super) fn with_big_stack<T: Send>(work: impl FnOnce() -> T + Send) -> Option
 }
 
 /// Evaluates an optional condition. A missing condition is true.
-pub(super) fn holds(when: Option<&Condition>, context: &Context<'_, '_>) -> Result<bool, String> {
+pub(super) fn holds(when: Option<&CelCondition>, context: &Context<'_, '_>) -> Result<bool, String> {
     when.map_or(Ok(true), |condition| condition.holds(context))
 }
 

@@ -10,12 +10,13 @@ use super::access::RuleRefusal;
 use super::compiled::{Policy, is_internal};
 use super::evaluate::Evaluation;
 use super::freeze::InForce;
-use super::rule::{BREAK_GLASS, Cap, Limit, QUERY, Rule, Then};
+use super::rule::{BREAK_GLASS, Cap, CapLimit, QUERY, Rule, Then};
 use super::types::{Access, Explained, Facts, Obstacle, RequestFacts, Who};
 use super::vocabulary::{ChangeVariables, Variables};
 use jiff::Timestamp;
 use ledger::{
-    Ask, ConcurrencyLimit, Counted, Decision, LimitReached, MaskedPlan, Refusal, Share, Start, approval_ends,
+    Ask, ConcurrencyLimit, Counted, Decision, LimitReached, MaskedPlan, Quorum, Refusal, Share, Start,
+    approval_ends,
 };
 
 /// The rule name in refusals for which no rule matched.
@@ -243,14 +244,14 @@ impl Policy {
                 continue;
             }
             let name = &cap.name;
-            let (have, most) = cap.count(asked.activity);
-            if have < most {
-                evaluation.note(format!("cap \"{name}\": {have} of {most}"));
+            let (count, maximum) = cap.count(asked.activity);
+            if count < maximum {
+                evaluation.note(format!("cap \"{name}\": {count} of {maximum}"));
                 continue;
             }
-            let subject = format!("cap \"{name}\" ({have} of {most})");
+            let subject = format!("cap \"{name}\" ({count} of {maximum})");
             if evaluation.restricts(cap.when.as_ref(), &subject, "reached") {
-                let reason = cap_reached_text(name, cap.each, cap.limit, have, asked.who, asked.ask);
+                let reason = cap_reached_text(name, cap.each, cap.limit, count, asked.who, asked.ask);
                 return Some(Decision::Refuse { rule: cap_rule(name), reason });
             }
         }
@@ -269,8 +270,7 @@ impl Policy {
         let asks = facts.each_and_target();
         let applies = |cap: &Cap, ask: &Ask| {
             let asked = RequestFacts { ask, ..facts.asked };
-            let mut evaluation = self.evaluation(&asked, Some(facts.plan));
-            evaluation.restricts(cap.when.as_ref(), "", "")
+            self.evaluation(&asked, Some(facts.plan)).may_hold(cap.when.as_ref())
         };
         let caps = caps.into_iter().filter(|(cap, _)| asks.iter().any(|ask| applies(cap, ask)));
         caps.map(|(cap, at_once)| ConcurrencyLimit { cap: cap.name.clone(), each: cap.each, at_once })
@@ -327,10 +327,10 @@ impl Policy {
         let mut counted = Counted::default();
         for cap in &self.caps {
             match (cap.limit, cap.each) {
-                (Limit::PerHour(_), Share::Person) => counted.person_last_hour = true,
-                (Limit::PerHour(_), Share::Action) => counted.action_last_hour = true,
-                (Limit::PerHour(_), Share::Cluster) => counted.cluster_last_hour = true,
-                (Limit::AtOnce(_), _) => counted.running = true,
+                (CapLimit::PerHour(_), Share::Person) => counted.person_last_hour = true,
+                (CapLimit::PerHour(_), Share::Action) => counted.action_last_hour = true,
+                (CapLimit::PerHour(_), Share::Cluster) => counted.cluster_last_hour = true,
+                (CapLimit::AtOnce(_), _) => counted.running = true,
             }
         }
         counted
@@ -416,27 +416,8 @@ impl Policy {
             }
             Then::PullRequest => Decision::pull_request(name),
             Then::Approve(written) => {
-                // Refuse now if too few people can approve.
                 let quorum = self.quorum_for(&asked.who.person, written);
-                let others = self.other_voters(&asked.who.person, &quorum.groups);
-                if !self.has_enough_voters(&asked.who.person, &quorum.groups, quorum.votes) {
-                    evaluation.note(format!(
-                        "rule \"{name}\": {} needed, {} could vote",
-                        quorum.votes,
-                        others.len()
-                    ));
-                    let there = if others.is_empty() {
-                        "nobody".to_string()
-                    } else {
-                        format!("only {}", others.join(", "))
-                    };
-                    let reason = format!(
-                        "Approvals needed: {} from {}. Besides you, {there} can approve. Let someone else make \
-                         the request, or add people to these groups: in the policy file, or in the value \
-                         `people` of the Helm chart.",
-                        quorum.votes,
-                        quorum.groups.join(" or "),
-                    );
+                if let Some(reason) = self.too_few_approvers(&name, &quorum, asked, evaluation) {
                     return Ruling::blocked(Obstacle::TooFewApprovers, name, reason);
                 }
                 Decision::Needs { rule: name, quorum }
@@ -444,12 +425,36 @@ impl Policy {
         };
         decision.into()
     }
+
+    /// Returns the reason for a refusal if too few people could approve the request.
+    fn too_few_approvers(
+        &self,
+        rule: &str,
+        quorum: &Quorum,
+        asked: &RequestFacts<'_>,
+        evaluation: &mut Evaluation<'_>,
+    ) -> Option<String> {
+        let (requester, votes) = (&asked.who.person, quorum.votes);
+        if self.has_enough_voters(requester, &quorum.groups, votes) {
+            return None;
+        }
+        let others = self.other_voters(requester, &quorum.groups);
+        evaluation.note(format!("rule \"{rule}\": {votes} needed, {} could vote", others.len()));
+        let approvers =
+            if others.is_empty() { "nobody".to_string() } else { format!("only {}", others.join(", ")) };
+        Some(format!(
+            "Approvals needed: {votes} from {}. Besides you, {approvers} can approve. Let someone else make \
+             the request, or add people to these groups: in the policy file, or in the value \
+             `people` of the Helm chart.",
+            quorum.groups.join(" or "),
+        ))
+    }
 }
 
 /// Returns the refusal if a concurrency cap is reached.
 pub(crate) fn refused_by(full: &LimitReached, who: &Who, ask: &Ask) -> Decision {
     let ConcurrencyLimit { cap, each, at_once } = &full.limit;
-    let reason = cap_reached_text(cap, *each, Limit::AtOnce(*at_once), full.at_work, who, ask);
+    let reason = cap_reached_text(cap, *each, CapLimit::AtOnce(*at_once), full.at_work, who, ask);
     Decision::Refuse { rule: cap_rule(cap), reason }
 }
 
@@ -521,7 +526,7 @@ fn how_to_break_glass(ask: &Ask) -> String {
     format!("put `{BREAK_GLASS}` before your command{file}, and give a reason with `--why`")
 }
 
-fn cap_reached_text(name: &str, each: Share, limit: Limit, have: u32, who: &Who, ask: &Ask) -> String {
+fn cap_reached_text(name: &str, each: Share, limit: CapLimit, count: u32, who: &Who, ask: &Ask) -> String {
     let (cluster, action) = (&ask.target.cluster, &ask.action);
     let of = match each {
         Share::Person => format!("by {}", who.person),
@@ -529,11 +534,11 @@ fn cap_reached_text(name: &str, each: Share, limit: Limit, have: u32, who: &Who,
         Share::Cluster => format!("on {cluster}"),
     };
     match limit {
-        Limit::PerHour(most) => format!(
-            "The cap \"{name}\" allows {most} requests {of} per hour, and there were {have}. Try again later."
+        CapLimit::PerHour(maximum) => format!(
+            "The cap \"{name}\" allows {maximum} requests {of} per hour, and there were {count}. Try again later."
         ),
-        Limit::AtOnce(most) => format!(
-            "The cap \"{name}\" allows {most} running requests {of}, and {have} are running. Wait until one ends."
+        CapLimit::AtOnce(maximum) => format!(
+            "The cap \"{name}\" allows {maximum} running requests {of}, and {count} are running. Wait until one ends."
         ),
     }
 }

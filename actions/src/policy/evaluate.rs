@@ -1,6 +1,6 @@
 //! Evaluates conditions, and records each result in the trace of a decision.
 
-use super::condition::{Condition, holds};
+use super::condition::{CelCondition, holds};
 use super::vocabulary::Variables;
 use cel::{Context, Env};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ impl<'v> Evaluation<'v> {
     }
 
     /// Evaluates a condition before planning. Returns `None` if the result depends on the plan.
-    pub fn known(&mut self, when: Option<&Condition>, subject: &str, verb: &str) -> Option<bool> {
+    pub fn known(&mut self, when: Option<&CelCondition>, subject: &str, verb: &str) -> Option<bool> {
         let answer = holds(when, &self.context).ok();
         let answered = match answer {
             Some(true) => verb,
@@ -37,7 +37,7 @@ impl<'v> Evaluation<'v> {
 
     /// Returns true if a freeze, a cap or a refusing rule applies. A condition that cannot be
     /// evaluated counts as false before planning, and as true afterwards.
-    pub fn restricts(&mut self, when: Option<&Condition>, subject: &str, verb: &str) -> bool {
+    pub fn restricts(&mut self, when: Option<&CelCondition>, subject: &str, verb: &str) -> bool {
         if self.is_complete {
             self.holds(when, subject, verb, verb).unwrap_or(true)
         } else {
@@ -45,19 +45,30 @@ impl<'v> Evaluation<'v> {
         }
     }
 
+    /// Returns true unless the condition is false. Adds nothing to the trace.
+    pub fn may_hold(&self, when: Option<&CelCondition>) -> bool {
+        holds(when, &self.context).unwrap_or(true)
+    }
+
     /// Returns true if the condition of an allowing rule is true.
     /// An error counts as false.
-    pub fn permits(&mut self, when: Option<&Condition>, subject: &str) -> bool {
+    pub fn permits(&mut self, when: Option<&CelCondition>, subject: &str) -> bool {
         self.holds(when, subject, "matched", "skipped").unwrap_or(false)
     }
 
     /// Evaluates the condition of a rule that asks for approval or a reason.
     /// Returns `None` after an error.
-    pub fn demands(&mut self, when: Option<&Condition>, subject: &str) -> Option<bool> {
+    pub fn demands(&mut self, when: Option<&CelCondition>, subject: &str) -> Option<bool> {
         self.holds(when, subject, "matched", "applies unless a later rule is stricter")
     }
 
-    fn holds(&mut self, when: Option<&Condition>, subject: &str, verb: &str, failed: &str) -> Option<bool> {
+    fn holds(
+        &mut self,
+        when: Option<&CelCondition>,
+        subject: &str,
+        verb: &str,
+        failed: &str,
+    ) -> Option<bool> {
         let (text, answer) = match holds(when, &self.context) {
             Ok(true) => (verb.to_string(), Some(true)),
             Ok(false) => ("condition is false".to_string(), Some(false)),
@@ -68,6 +79,6 @@ impl<'v> Evaluation<'v> {
     }
 }
 
-fn quoted(when: Option<&Condition>) -> String {
+fn quoted(when: Option<&CelCondition>) -> String {
     when.map_or(String::new(), |condition| format!(": {}", condition.text))
 }

@@ -51,7 +51,7 @@ pub(super) struct Rule {
     pub name: Spanned<String>,
     pub action: Spanned<OneOrMany>,
     pub when: Option<Spanned<String>>,
-    pub decide: Spanned<Verdict>,
+    pub decide: Spanned<RuleEffect>,
     pub votes: Option<Spanned<u32>>,
     pub from: Option<Spanned<Vec<Spanned<String>>>>,
     pub within: Option<Spanned<String>>,
@@ -63,7 +63,7 @@ pub(super) struct Rule {
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Verdict {
+pub(super) enum RuleEffect {
     Allow,
     Refuse,
     Approve,

@@ -1,7 +1,7 @@
 //! Freezes: periods without changes. They start by a cron schedule and have a fixed length.
 //! A freeze without a schedule is always active, except during maintenance.
 
-use super::condition::Condition;
+use super::condition::CelCondition;
 use super::vocabulary::{local, moment};
 use chrono::{NaiveDateTime, TimeDelta};
 use cron::Schedule;
@@ -17,7 +17,7 @@ pub(super) struct Freeze {
     pub starts: Option<Schedule>,
     pub lasts: TimeDelta,
     pub zone: chrono_tz::Tz,
-    pub when: Option<Condition>,
+    pub when: Option<CelCondition>,
     /// Actions that the freeze does not refuse. They can include `break-glass`.
     pub except: BTreeSet<String>,
 }

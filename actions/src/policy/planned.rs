@@ -50,7 +50,7 @@ impl Policy {
     /// Returns the time that a person typed at `now`, in whole seconds.
     /// Fails if it is in the past or too far ahead.
     pub fn planned_start(&self, typed: PlannedStart, now: Timestamp) -> Result<Timestamp, Refusal> {
-        let refused = |reason: &str| Err(Refusal::Policy { reason: reason.into() });
+        let refused = |reason: &str| Err(Refusal::Invalid { reason: reason.into() });
         let at = match typed {
             PlannedStart::In(time) => now.saturating_add(time).unwrap_or(Timestamp::MAX),
             PlannedStart::Next(weekday, time) => {

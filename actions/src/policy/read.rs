@@ -2,11 +2,11 @@
 
 use super::check::{ConditionError, suggestion};
 use super::compiled::{Member, Policy};
-use super::condition::{Condition, environment, with_big_stack};
-use super::file::{OneOrMany, Verdict};
+use super::condition::{CelCondition, environment, with_big_stack};
+use super::file::{OneOrMany, RuleEffect};
 use super::freeze::Freeze;
 use super::members::{kubernetes_word, members, nobody_in, rotations};
-use super::rule::{BREAK_GLASS, Cap, Limit, QUERY, Rule, Then};
+use super::rule::{BREAK_GLASS, Cap, CapLimit, QUERY, Rule, Then};
 use super::source::PolicyText;
 use super::types::{CLUSTERS, IncidentAction, PolicyError, Result};
 use super::voters::{OnCall, select};
@@ -164,7 +164,7 @@ impl RuleReader<'_> {
 
     /// Reads what a rule decides. Fails if the rule has keys that only other decisions use.
     fn then(&self, raw: &file::Rule) -> Result<Then> {
-        let verdict = *raw.decide.get_ref();
+        let effect = *raw.decide.get_ref();
         let voting = [
             ("votes", raw.votes.as_ref().map(Spanned::span)),
             ("from", raw.from.as_ref().map(Spanned::span)),
@@ -175,23 +175,23 @@ impl RuleReader<'_> {
         if let Some((key, span)) = voting
             .iter()
             .find_map(|(key, span)| Some((key, span.clone()?)))
-            .filter(|_| verdict != Verdict::Approve)
+            .filter(|_| effect != RuleEffect::Approve)
         {
             return Err(self.source.error(span.start, format!("'{key}' needs decide = \"approve\"")));
         }
-        if let Some(message) = raw.message.as_ref().filter(|_| verdict != Verdict::Refuse) {
+        if let Some(message) = raw.message.as_ref().filter(|_| effect != RuleEffect::Refuse) {
             return Err(self.source.at(message, "'message' needs decide = \"refuse\""));
         }
-        if let Some(needs) = raw.needs_why.as_ref().filter(|_| verdict == Verdict::Refuse) {
+        if let Some(needs) = raw.needs_why.as_ref().filter(|_| effect == RuleEffect::Refuse) {
             return Err(self.source.at(needs, "'needs_why' has no effect in a rule that refuses"));
         }
-        Ok(match verdict {
-            Verdict::Allow => Then::Allow,
-            Verdict::Refuse => {
+        Ok(match effect {
+            RuleEffect::Allow => Then::Allow,
+            RuleEffect::Refuse => {
                 Then::Refuse { message: raw.message.as_ref().map(|message| message.get_ref().clone()) }
             }
-            Verdict::Approve => Then::Approve(self.quorum(raw)?),
-            Verdict::PullRequest => Then::PullRequest,
+            RuleEffect::Approve => Then::Approve(self.quorum(raw)?),
+            RuleEffect::PullRequest => Then::PullRequest,
         })
     }
 
@@ -271,8 +271,8 @@ impl RuleReader<'_> {
         let mut caps = Vec::new();
         for raw in written {
             let limit = match (raw.per_hour, raw.at_once) {
-                (Some(most), None) => Limit::PerHour(most),
-                (None, Some(most)) => Limit::AtOnce(most),
+                (Some(most), None) => CapLimit::PerHour(most),
+                (None, Some(most)) => CapLimit::AtOnce(most),
                 _ => {
                     return Err(self
                         .source
@@ -328,7 +328,7 @@ impl RuleReader<'_> {
         words.map_or(Ok(BTreeSet::new()), |words| self.actions(words, &[BREAK_GLASS]))
     }
 
-    fn condition(&self, text: Option<&Spanned<String>>, without_plan: bool) -> Result<Option<Condition>> {
+    fn condition(&self, text: Option<&Spanned<String>>, without_plan: bool) -> Result<Option<CelCondition>> {
         let Some(text) = text else { return Ok(None) };
         let mut actions = self.actions.to_vec();
         if without_plan {
@@ -339,7 +339,7 @@ impl RuleReader<'_> {
         let locate = |fault: ConditionError| {
             self.source.error(self.source.inside(&text.span(), fault.offset), fault.message)
         };
-        let mut condition = Condition::compile(text.get_ref(), &words, &self.env).map_err(locate)?;
+        let mut condition = CelCondition::compile(text.get_ref(), &words, &self.env).map_err(locate)?;
         self.warnings.borrow_mut().extend(condition.warnings.drain(..).map(locate));
         Ok(Some(condition))
     }

@@ -1,6 +1,6 @@
 //! Compiled rules and caps.
 
-use super::condition::Condition;
+use super::condition::CelCondition;
 use ledger::{Activity, Quorum, Share};
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ pub(super) struct Rule {
     pub name: String,
     /// Names of actions, or `query`, or `break-glass`.
     pub actions: BTreeSet<String>,
-    pub when: Option<Condition>,
+    pub when: Option<CelCondition>,
     pub then: Then,
     pub needs_why: bool,
 }
@@ -35,30 +35,30 @@ pub(super) enum Then {
 pub(super) struct Cap {
     pub name: String,
     pub each: Share,
-    pub limit: Limit,
-    pub when: Option<Condition>,
+    pub limit: CapLimit,
+    pub when: Option<CelCondition>,
     pub except: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Limit {
+pub(super) enum CapLimit {
     PerHour(u32),
     AtOnce(u32),
 }
 
 impl Cap {
     pub fn at_once(&self) -> Option<(&Cap, u32)> {
-        if let Limit::AtOnce(most) = self.limit { Some((self, most)) } else { None }
+        if let CapLimit::AtOnce(most) = self.limit { Some((self, most)) } else { None }
     }
 
     pub fn count(&self, activity: &Activity) -> (u32, u32) {
         match (self.limit, self.each) {
-            (Limit::PerHour(most), Share::Person) => (activity.person_last_hour, most),
-            (Limit::PerHour(most), Share::Action) => (activity.action_last_hour, most),
-            (Limit::PerHour(most), Share::Cluster) => (activity.cluster_last_hour, most),
-            (Limit::AtOnce(most), Share::Person) => (activity.person_running, most),
-            (Limit::AtOnce(most), Share::Action) => (activity.action_running, most),
-            (Limit::AtOnce(most), Share::Cluster) => (activity.cluster_running, most),
+            (CapLimit::PerHour(most), Share::Person) => (activity.person_last_hour, most),
+            (CapLimit::PerHour(most), Share::Action) => (activity.action_last_hour, most),
+            (CapLimit::PerHour(most), Share::Cluster) => (activity.cluster_last_hour, most),
+            (CapLimit::AtOnce(most), Share::Person) => (activity.person_running, most),
+            (CapLimit::AtOnce(most), Share::Action) => (activity.action_running, most),
+            (CapLimit::AtOnce(most), Share::Cluster) => (activity.cluster_running, most),
         }
     }
 }

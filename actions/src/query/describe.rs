@@ -93,11 +93,13 @@ async fn newest_revisions(
     let text = match revisions(cluster, object).await {
         Ok(all) if all.len() < 2 => return None,
         Ok(all) => {
-            let lines = all.iter().rev().take(REVISIONS).map(|revision| {
+            let lines = all.iter().rev().take(REVISIONS).enumerate().map(|(place, revision)| {
+                // Kubernetes gives the current revision the highest number, also after a rollback.
+                let current = if place == 0 { " (current)" } else { "" };
                 let containers = items(&revision.template["spec"]["containers"]);
                 let images: Vec<&str> = containers.filter_map(|one| one["image"].as_str()).collect();
                 format!(
-                    "{}: {}, created {} ago",
+                    "{}{current}: {}, created {} ago",
                     revision.number,
                     images.join(", "),
                     age(&json!(revision.made), now)

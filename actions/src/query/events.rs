@@ -1,14 +1,14 @@
 //! `events` shows recent events from the cluster, or older events from Petrel's database.
 
 use super::question::{
-    Answer, Query, QueryContext, QueryError, Result, flag, option, place, reference, scope_of,
+    Answer, Query, QueryContext, QueryError, Result, flag, option, place, reference, scope_of, since,
 };
 use crate::cluster::*;
 use crate::objects::{cluster_event, duration, events_about};
 use crate::policy::Scope;
 use clap::{Arg, ArgMatches};
 use futures::future::BoxFuture;
-use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp};
+use jiff::{SignedDuration, Timestamp};
 use ledger::{ClusterEvent, EventSearch, Ledger, ObjectRef};
 use serde_json::Value;
 
@@ -33,10 +33,7 @@ impl Query for Events {
                     .value_name("KIND/NAME")
                     .help("Only events of this object and the objects it owns"),
             )
-            .arg(
-                option("since", "DURATION", "Search the history this far back, such as 12h or 3d")
-                    .value_parser(time),
-            )
+            .arg(since("Search the history this far back, such as 12h or 3d"))
             .arg(option("reason", "REASON", "Search the history for this reason, such as OOMKilling"))
             .arg(option("text", "WORDS", "Search the history for these words in the message"))
             .arg(flag("all", "Show up to 100 events of the history instead of the newest 30"))
@@ -95,11 +92,6 @@ impl Query for Events {
             Ok(answer(cluster, namespace, target.as_ref(), &events, "No stored event matches.", now))
         })
     }
-}
-
-fn time(text: &str) -> Result<SignedDuration, String> {
-    let time = text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
-    time.ok().filter(SignedDuration::is_positive).ok_or_else(|| "write 30m, 12h or 3d".into())
 }
 
 fn target(namespace: Option<&str>, matches: &ArgMatches) -> Result<Option<ObjectRef>> {

@@ -1,13 +1,15 @@
 //! `logs` shows the last log lines of a container.
 
 use super::question::{
-    Answer, Query, QueryContext, QueryError, Result, flag, needed, option, place, reference, target, typed,
+    Answer, Query, QueryContext, QueryError, Result, flag, needed, option, place, reference, since, target,
+    typed,
 };
 use crate::cluster::*;
 use crate::json::{has_condition, items};
-use crate::lines::tail;
+use crate::lines::{LastLines, count_since, tail};
 use crate::objects::pods_of;
 use futures::future::BoxFuture;
+use jiff::SignedDuration;
 use ledger::ObjectRef;
 use serde_json::Value;
 
@@ -28,6 +30,7 @@ impl Query for Logs {
             .arg(target("pod/<name>, or a workload: one of its pods is picked"))
             .arg(option("container", "NAME", "Which container; by default the first"))
             .arg(flag("previous", "Show the logs from before the container's last restart"))
+            .arg(since("Only lines that are newer than this, such as 5m or 2h"))
             .arg(
                 option("tail", "LINES", "How many lines")
                     .default_value(USUAL_LINES)
@@ -82,10 +85,17 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
         }
         None => default_container(&pod, &containers),
     };
-    let log = match tail(cluster, namespace, name, container, previous, lines, BYTES).await {
-        // Show the API server's message, such as `container "app" in pod "x" is waiting to start`.
-        Err(ClusterError::Invalid { message }) => return Err(QueryError::Invalid(message)),
-        log => log?,
+    let period = matches.get_one::<SignedDuration>("since");
+    let recent = match period {
+        Some(period) => {
+            let count = count_since(cluster, namespace, name, container, previous, period.unsigned_abs());
+            Some(count.await.map_err(refusal)?)
+        }
+        None => None,
+    };
+    let log = match recent.map_or(lines, |recent| recent.min(lines)) {
+        0 => LastLines::default(),
+        lines => tail(cluster, namespace, name, container, previous, lines, BYTES).await.map_err(refusal)?,
     };
     let mut notes = Vec::new();
     if let Some(of) = picked {
@@ -97,7 +107,10 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
     if log.is_cut {
         notes.push("the lines are too long, so the end of the log is missing".into());
     } else if log.text.is_empty() {
-        notes.push("the container has written nothing".into());
+        let when = if period.is_some() { " in this time" } else { "" };
+        notes.push(format!("the container has written nothing{when}"));
+    } else if recent.is_some_and(|recent| recent > lines) {
+        notes.push(format!("this time has more lines than `--tail {lines}` shows"));
     }
     Ok(Answer {
         title: format!(
@@ -109,6 +122,14 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
         code: (!log.text.is_empty()).then_some(log.text),
         ..Answer::default()
     })
+}
+
+/// Keeps the API server's message, such as `container "app" in pod "x" is waiting to start`.
+fn refusal(error: ClusterError) -> QueryError {
+    match error {
+        ClusterError::Invalid { message } => QueryError::Invalid(message),
+        error => error.into(),
+    }
 }
 
 /// Picks the pod whose log is probably the most useful.

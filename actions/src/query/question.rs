@@ -6,6 +6,7 @@ use crate::objects::parse_target;
 use crate::policy::Scope;
 use clap::{Arg, ArgAction};
 use futures::future::BoxFuture;
+use jiff::{SignedDuration, Span, SpanRelativeTo};
 use ledger::{Ledger, LedgerError, ObjectRef};
 
 /// The answer to a query. The crate `bot` draws it as a card.
@@ -137,6 +138,16 @@ pub(super) fn typed<'a>(matches: &'a clap::ArgMatches, name: &str) -> &'a str {
 /// Returns a clap option of the form `--name VALUE`.
 pub fn option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).value_name(value).help(help)
+}
+
+/// Returns the option `--since`. Its value is a positive [`SignedDuration`].
+pub(super) fn since(help: &'static str) -> Arg {
+    option("since", "DURATION", help).value_parser(time)
+}
+
+fn time(text: &str) -> Result<SignedDuration, String> {
+    let time = text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
+    time.ok().filter(SignedDuration::is_positive).ok_or_else(|| "write 30m, 12h or 3d".into())
 }
 
 /// Returns a clap flag of the form `--name`.

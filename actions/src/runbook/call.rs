@@ -36,7 +36,7 @@ impl Planner<'_> {
             }
             ("delete", [(None, object)]) => {
                 let (seen, object) = self.scope.object(object).await?;
-                let is_new = self.drafts.get(&object).is_some_and(|draft| draft.is_new);
+                let is_new = self.expected.get(&object).is_some_and(|expected| expected.is_new);
                 if object.uid.is_none() && !is_new {
                     return Err(PlanError::NotFound(format!(
                         "{} {} does not exist",
@@ -191,7 +191,7 @@ impl Planner<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
-        self.draft_new(&object, &body)?;
+        self.expect_new(&object, &body)?;
         if let Some(name) = binds {
             let known = json!({"metadata": {"name": object.name, "namespace": object.namespace}});
             self.scope.bind(name, Binding::Object(known, object.clone()));
@@ -207,7 +207,7 @@ impl Planner<'_> {
     /// If Petrel repeats the step after a crash, the name prevents a second object.
     fn new_name(&self) -> String {
         let short = self.scope.context.request.short();
-        let tail = match self.drafts.values().filter(|draft| draft.is_new).count() {
+        let tail = match self.expected.values().filter(|expected| expected.is_new).count() {
             0 => short,
             others => format!("{short}-{}", others + 1),
         };
@@ -215,9 +215,9 @@ impl Planner<'_> {
         format!("{}-{tail}", head.trim_end_matches('-'))
     }
 
-    fn draft_new(&mut self, object: &ObjectRef, body: &Value) -> Result<()> {
-        let draft = ExpectedObject { now: body.clone(), is_new: true, changes: Vec::new() };
-        match self.drafts.insert(object.clone(), draft) {
+    fn expect_new(&mut self, object: &ObjectRef, body: &Value) -> Result<()> {
+        let expected = ExpectedObject { value: body.clone(), is_new: true, changes: Vec::new() };
+        match self.expected.insert(object.clone(), expected) {
             None => Ok(()),
             Some(_) => invalid(format!("{} {} would be created twice", object.kind, object.name)),
         }
@@ -276,12 +276,12 @@ impl Planner<'_> {
             plan => plan?,
         };
         let is_temporary = plan.flow.undo == UndoWhen::Always;
-        if is_temporary || plan.fault().is_some() || has_placeholder(&json!([plan.steps, plan.undo])) {
+        if is_temporary || plan.is_drill() || has_placeholder(&json!([plan.steps, plan.undo])) {
             return invalid(format!("{name}(…) cannot be a step of a runbook"));
         }
         for step in &plan.steps {
             if let Step::Create { object, body } = step {
-                self.draft_new(object, body)?;
+                self.expect_new(object, body)?;
             }
         }
         self.blast.pods += plan.blast.pods;
@@ -289,7 +289,8 @@ impl Planner<'_> {
             self.blast.of += plan.blast.of;
         }
         self.blast.change = plan.blast.change;
-        let BlastRadius { budgets, notes, .. } = plan.blast;
+        let BlastRadius { budgets, notes, was_failing, .. } = plan.blast;
+        self.blast.was_failing |= was_failing;
         // Add each budget and note only once. Drains of several nodes return the same ones.
         for (all, more) in [(&mut self.blast.budgets, budgets), (&mut self.blast.notes, notes)] {
             let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();

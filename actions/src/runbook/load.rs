@@ -81,7 +81,11 @@ impl Action for RunbookAction {
             let is_secret =
                 is_secret_field(&one.name) && !one.name.ends_with("secret") && !is_no_secret(text);
             if is_secret || hide(text) != text {
-                return Err(format!("--{} seems to be a secret, which everybody would see", one.option()));
+                return Err(format!(
+                    "--{} seems to be a secret, which everybody would see; store it in a Kubernetes Secret, and \
+                     let the runbook take the name of that Secret",
+                    one.option()
+                ));
             }
         }
         Ok(())

@@ -29,7 +29,7 @@ const UNREACHABLE_TIMEOUT_S: u32 = 300;
 #[derive(Clone)]
 pub struct ExpectedObject {
     /// The expected object. Values that are not known yet are placeholders.
-    pub now: Value,
+    pub value: Value,
     /// True if the run itself creates the object.
     pub is_new: bool,
     pub changes: Vec<FieldChange>,
@@ -40,7 +40,7 @@ impl ExpectedObject {
     fn apply(&mut self, assignments: Vec<Assignment<'_>>) -> Result<Vec<FieldChange>> {
         let mut changes = Vec::new();
         for Assignment { path, keys, new } in assignments {
-            let change = FieldChange::apply(&mut self.now, &keys, new);
+            let change = FieldChange::apply(&mut self.value, &keys, new);
             let mut change = change.map_err(|why| PlanError::Invalid(format!("{path}: {why}")))?;
             change.is_ours = self.is_new || self.changes.iter().any(|known| known.is_same_field(&change));
             if !change.is_ours && change.old.as_ref().is_some_and(has_placeholder) {
@@ -65,7 +65,7 @@ pub struct Planner<'a> {
     pub runbook: &'a Runbook,
     pub scope: VariableScope<'a>,
     /// The expected state of objects after the steps planned so far, by references without uid.
-    pub drafts: BTreeMap<ObjectRef, ExpectedObject>,
+    pub expected: BTreeMap<ObjectRef, ExpectedObject>,
     /// True if the API server can test the next change with a dry run.
     /// After a wait, the state of the cluster is unknown.
     /// In a `for each`, only the changes of the first item are tested.
@@ -81,7 +81,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
     let mut planner = Planner {
         runbook,
         scope: VariableScope::new(context),
-        drafts: BTreeMap::new(),
+        expected: BTreeMap::new(),
         can_dry_run: true,
         blast: BlastRadius::default(),
         impact: Impact::default(),
@@ -105,13 +105,13 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         (None, true) => UndoWhen::AfterFailure,
         (None, false) => UndoWhen::Asked,
     };
-    let all = assemble(planned, &target).map_err(PlanError::Invalid)?;
+    let assembled = assemble(planned, &target).map_err(PlanError::Invalid)?;
     let mut blast = planner.blast;
     planner.impact.add_to(&mut blast);
     if blast.pods == 0 && !runbook.many {
         blast.facts.push(counted(&target.kind, 1));
     }
-    blast.facts.extend(all.facts);
+    blast.facts.extend(assembled.facts);
     let risk = if blast.with_person.is_some() { Risk::High } else { runbook.risk };
     Ok(Plan {
         action: runbook.name.clone(),
@@ -122,15 +122,15 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         // step (G3). The target's version would not cover the other objects and queries that a
         // runbook reads.
         resource_version: String::new(),
-        steps: all.steps,
-        diff: all.diff,
+        steps: assembled.steps,
+        diff: assembled.diff,
         blast,
         risk,
-        prior: all.prior,
-        undo: all.undo,
+        prior: assembled.prior,
+        undo: assembled.undo,
         flow: Flow {
             undo,
-            items: all.items,
+            items: assembled.items,
             may_fail: planner.may_fail,
             reads: planner.scope.reads,
             each: false,
@@ -227,28 +227,12 @@ impl Planner<'_> {
                     }
                     Statement::Set(fields) => planned.extend(self.plan_set(fields).await?),
                     Statement::Wait { time, until, fails, show } => {
-                        let (until, fails) =
-                            (self.fold_optional(until).await?, self.fold_optional(fails).await?);
-                        let show = match show {
-                            Some(show) => Some(self.scope.fold(show).await?),
-                            None => None,
-                        };
-                        let condition = Condition::Live { until, fails, show };
-                        planned.push(PlannedStep::new(wait_step(condition, self.seconds(time).await?)));
-                        self.can_dry_run = false;
+                        planned.push(
+                            self.plan_wait(time, until.as_ref(), fails.as_ref(), show.as_deref()).await?,
+                        );
                     }
                     Statement::Approve { groups, within, show } => {
-                        let show = match show {
-                            Some(formula) => {
-                                let folded = self.scope.fold_to_show(formula).await?;
-                                require_value(folded, formula)?
-                            }
-                            None => Value::Null,
-                        };
-                        let within_s = self.seconds(within).await?;
-                        let groups = groups.clone();
-                        planned.push(PlannedStep::new(Step::Approve { groups, show, within_s }));
-                        self.can_dry_run = false;
+                        planned.push(self.plan_approve(groups, within, show).await?);
                     }
                     Statement::NoUndo => planned.push(PlannedStep::new(Step::NoUndo)),
                     Statement::If(condition, steps) => {
@@ -275,6 +259,38 @@ impl Planner<'_> {
         })
     }
 
+    async fn plan_wait(
+        &mut self,
+        time: &Formula,
+        until: Option<&Formula>,
+        fails: Option<&Formula>,
+        show: Option<&Formula>,
+    ) -> Result<PlannedStep> {
+        let condition = Condition::Live {
+            until: self.fold_optional(until).await?,
+            fails: self.fold_optional(fails).await?,
+            show: self.fold_optional(show).await?,
+        };
+        let within_s = self.seconds(time).await?;
+        self.can_dry_run = false;
+        Ok(PlannedStep::new(wait_step(condition, within_s)))
+    }
+
+    async fn plan_approve(
+        &mut self,
+        groups: &[String],
+        within: &Formula,
+        show: &Option<Formula>,
+    ) -> Result<PlannedStep> {
+        let show = match show {
+            Some(formula) => require_value(self.scope.fold_to_show(formula).await?, formula)?,
+            None => Value::Null,
+        };
+        let within_s = self.seconds(within).await?;
+        self.can_dry_run = false;
+        Ok(PlannedStep::new(Step::Approve { groups: groups.to_vec(), show, within_s }))
+    }
+
     /// Plans the cleanup steps (`on stop`) for a run that ends early. Their changes do not affect
     /// the planning of later steps.
     async fn plan_on_stop(
@@ -282,11 +298,11 @@ impl Planner<'_> {
         when: &Option<Formula>,
         steps: &[Statement],
     ) -> Result<Option<PlannedStep>> {
-        let when = self.fold_optional(when).await?;
-        let drafts = self.drafts.clone();
+        let when = self.fold_optional(when.as_ref()).await?;
+        let expected = self.expected.clone();
         let can_dry_run = std::mem::replace(&mut self.can_dry_run, false);
         let planned = self.plan_statements(steps).await?;
-        (self.drafts, self.can_dry_run) = (drafts, can_dry_run);
+        (self.expected, self.can_dry_run) = (expected, can_dry_run);
         let diff = planned.iter().map(|one| one.diff.as_str()).collect();
         let steps: Vec<Step> = planned.into_iter().map(|one| one.step).collect();
         self.check_cleanup(&steps).await?;
@@ -298,13 +314,13 @@ impl Planner<'_> {
     /// The runner cannot check this later, because it runs the cleanup with Petrel's own account.
     async fn check_cleanup(&self, steps: &[Step]) -> Result<()> {
         for step in steps {
-            let (verb, object, part) = match step {
+            let (verb, object, subresource) = match step {
                 Step::Patch { object, .. } => (Verb::Patch, object, ""),
                 Step::Subresource { object, name, .. } => (Verb::Patch, object, name.as_str()),
                 Step::Delete { object, .. } => (Verb::Delete, object, ""),
                 _ => continue,
             };
-            if !self.scope.context.cluster.may_do(verb, object, part).await? {
+            if !self.scope.context.cluster.may_do(verb, object, subresource).await? {
                 let message = format!(
                     "the runbook's `on stop` block needs permission to {verb} {} {}",
                     object.kind, object.name
@@ -328,15 +344,15 @@ impl Planner<'_> {
         let items = labelled_items(self.scope.bound(items).await?)
             .ok_or_else(|| PlanError::Invalid(format!("{items} is not a list")))?;
         let mut planned = Vec::new();
-        for round in items.chunks(at_once.max(1) as usize) {
+        for group in items.chunks(at_once.max(1) as usize) {
             let mut lists = Vec::new();
-            for (label, item) in round {
+            for (label, item) in group {
                 self.scope.bind(name, item.clone());
                 let mut steps = self.plan_statements(steps).await?;
                 for one in &mut steps {
                     one.items = vec![label.clone()];
-                    if let Step::OnHost { at_once: beside, .. } = &mut one.step {
-                        *beside = at_once;
+                    if let Step::OnHost { at_once: limit, .. } = &mut one.step {
+                        *limit = at_once;
                     }
                 }
                 lists.push(steps);
@@ -352,29 +368,29 @@ impl Planner<'_> {
         let Some((first, _)) = fields.first() else { return Ok(Vec::new()) };
         let (value, object) = self.scope.object(split_path(first).0).await?;
         let assignments = self.assignments(fields).await?;
-        let named = ObjectRef { uid: None, ..object.clone() };
+        let key = ObjectRef { uid: None, ..object.clone() };
         // Accept a missing object after a wait, because it may exist by then.
-        if value.is_null() && self.can_dry_run && !self.drafts.contains_key(&named) {
+        if value.is_null() && self.can_dry_run && !self.expected.contains_key(&key) {
             return Err(PlanError::NotFound(format!("{} {} does not exist", object.kind, object.name)));
         }
-        let draft = self.drafts.entry(named).or_insert_with(|| ExpectedObject {
-            now: value,
+        let expected = self.expected.entry(key).or_insert_with(|| ExpectedObject {
+            value,
             is_new: false,
             changes: Vec::new(),
         });
-        let can_dry_run = self.can_dry_run && draft.changes.is_empty() && !draft.is_new;
+        let can_dry_run = self.can_dry_run && expected.changes.is_empty() && !expected.is_new;
         // Check for lost data or pods only in StatefulSets and Nodes. Skip volumes, because a
         // runbook that changes their reclaim policy intends to delete them.
-        let before = matches!(object.kind.as_str(), "StatefulSet" | "Node").then(|| draft.now.clone());
-        let changes = draft.apply(assignments)?;
-        let (is_new, seen) = (draft.is_new, draft.now.clone());
+        let before = matches!(object.kind.as_str(), "StatefulSet" | "Node").then(|| expected.value.clone());
+        let changes = expected.apply(assignments)?;
+        let (is_new, after) = (expected.is_new, expected.value.clone());
         let is_undo = false;
         let steps = change::steps(&object, &changes.iter().collect::<Vec<_>>(), is_undo);
         let steps = steps.map_err(PlanError::Invalid)?;
         if !is_new {
-            self.count_changed(&object, &seen, &changes).await?;
+            self.count_changed(&object, &after, &changes).await?;
             if let Some(before) = &before {
-                loss::warn(&object, before, &seen, &mut self.blast);
+                loss::warn(&object, before, &after, &mut self.blast);
             }
         }
         if can_dry_run {
@@ -419,7 +435,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    async fn fold_optional(&mut self, formula: &Option<Formula>) -> Result<Option<Formula>> {
+    async fn fold_optional(&mut self, formula: Option<&Formula>) -> Result<Option<Formula>> {
         match formula {
             Some(formula) => self.scope.fold(formula).await.map(Some),
             None => Ok(None),
@@ -434,7 +450,7 @@ impl Planner<'_> {
     pub async fn seconds(&mut self, time: &Formula) -> Result<u32> {
         let seconds =
             self.scope.value(time).await?.as_f64().filter(|seconds| (1.0..=MAX_STEP_S).contains(seconds));
-        let wrong = || PlanError::Invalid(format!("{time} is not a time from 1s to 183d"));
+        let wrong = || PlanError::Invalid(format!("{time} must be a duration between 1s and 183d"));
         seconds.map(|seconds| seconds as u32).ok_or_else(wrong)
     }
 }

@@ -11,7 +11,7 @@ use crate::runner::lease::{Exit, Result};
 use crate::runner::{effect, messages};
 use jiff::Timestamp;
 use ledger::{
-    Asks, Ended, Flow, GivenChoice, Item, ObjectRef, Phase, RunChoice, Step, StepRecord, StepState,
+    Ended, Flow, GivenChoice, Item, ObjectRef, Phase, QuestionKind, RunChoice, Step, StepRecord, StepState,
     UndoCause, UndoWhen,
 };
 use serde_json::Value;
@@ -26,7 +26,7 @@ impl Attempt<'_> {
             let record = self.record(Phase::Act, index).cloned();
             let resolved = self.with_answers(step);
             let step = resolved.as_deref().unwrap_or(step);
-            let taken = match record.as_ref().map(|record| record.state) {
+            let result = match record.as_ref().map(|record| record.state) {
                 Some(StepState::Done | StepState::Skipped) => continue,
                 // Also skip a step in the state `Intended`: an earlier worker may have crashed
                 // while skipping it.
@@ -61,8 +61,8 @@ impl Attempt<'_> {
                     Err(why) => self.give_up(index, why.clone()).await?,
                 },
             };
-            if taken != StepResult::Done
-                && let Some(reason) = self.not_done(index, taken).await?
+            if result != StepResult::Done
+                && let Some(reason) = self.not_done(index, result).await?
             {
                 return Ok(Some(reason));
             }
@@ -85,10 +85,10 @@ impl Attempt<'_> {
 
     /// Decides how the run continues after a failed or cancelled step. Returns the reason for an
     /// undo, or `None` to continue with the next step. An `Err` ends or pauses the run.
-    async fn not_done(&mut self, index: u32, taken: StepResult) -> Result<Option<UndoReason>> {
+    async fn not_done(&mut self, index: u32, result: StepResult) -> Result<Option<UndoReason>> {
         let plan = self.plan();
         let can_undo = !plan.undoable(&self.records).is_empty();
-        let by = match &taken {
+        let by = match &result {
             StepResult::Cancelled(by) => Some(by.clone()),
             _ => self.lease.cancelled(),
         };
@@ -104,7 +104,7 @@ impl Attempt<'_> {
         let (StepResult::Failed(why)
         | StepResult::Unknown(why)
         | StepResult::Conflict(why)
-        | StepResult::Denied(why)) = &taken
+        | StepResult::Denied(why)) = &result
         else {
             return Ok(None);
         };
@@ -114,14 +114,13 @@ impl Attempt<'_> {
         }
         let failed_at = self.record(Phase::Act, index).and_then(|record| record.ended_at);
         let until = failed_at.map(|at| at + PEOPLE_DECIDE_WITHIN);
-        let asks = match &taken {
+        let asks = match &result {
             // A denial is final. Otherwise, the requester could ask until somebody approves.
-            StepResult::Denied(why) => can_undo.then(|| Asks::Denied { why: redact(why) }),
+            StepResult::Denied(why) => can_undo.then(|| QuestionKind::Denied { why: redact(why) }),
             // Offer a retry only if the run has already changed something. Otherwise people can
             // simply make a new request.
-            _ => {
-                messages::has_changed(&plan.steps, &self.records).then(|| Asks::Failure { why: redact(why) })
-            }
+            _ => messages::has_changed(&plan.steps, &self.records)
+                .then(|| QuestionKind::Failure { why: redact(why) }),
         };
         if let (Some(asks), Some(asked_at), Some(until)) = (asks, failed_at, until)
             && Timestamp::now() < until
@@ -129,7 +128,7 @@ impl Attempt<'_> {
             let by = self.ask_about_failure(index, asks, asked_at, until).await?;
             return Err(cancelled(self, &by).await);
         }
-        Err(Exit::Ended(match &taken {
+        Err(Exit::Ended(match &result {
             StepResult::Unknown(why) => {
                 let key = effect::step_key(self.request(), Phase::Act, index);
                 Ended::Unknown(messages::unknown(plan, Phase::Act, &self.records, index, &key, why))
@@ -176,7 +175,7 @@ impl Attempt<'_> {
                     self.lease.pause(backoff.next()).await?;
                 }
                 StepResult::Conflict(why) => return self.give_up(index, why).await,
-                taken => return Ok(taken),
+                result => return Ok(result),
             }
         }
     }

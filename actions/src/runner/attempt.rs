@@ -10,7 +10,7 @@ use crate::runner::{effect, messages};
 use crate::{catalogue, identity, trace, watcher};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, CANCELLED_BY, Claim, Ended, NOT_UNDONE_YET, Phase, Plan, Request, Step, StepRecord, StepState,
+    Actor, CANCELLED_BY, Claim, Ended, Phase, Plan, Request, RunFailure, Step, StepRecord, StepState,
     UndoCause, UndoWhen,
 };
 use serde_json::Value;
@@ -121,7 +121,12 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
                 Some(_) => format!("Petrel tried {MAX_ATTEMPTS} times and could not finish this run"),
                 None => format!("no replica of Petrel knows the action {}", claim.plan.action),
             };
-            never_continued(claim, &why, "Petrel's log has the reason. Check the target by hand.")
+            never_continued(
+                &claim.plan,
+                &claim.steps,
+                &why,
+                "Petrel's log has the reason. Check the target by hand.",
+            )
         }
         Ok(cluster) => {
             let records = claim.steps.clone();
@@ -139,7 +144,7 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
         }
         Err(error) => {
             let next = "Add the cluster to the configuration again, or check it by hand.";
-            never_continued(claim, &error.to_string(), next)
+            never_continued(&claim.plan, &claim.steps, &error.to_string(), next)
         }
     };
     match lease.write(|| runner.ledger.end_run(lease.fence(), &ended, Timestamp::now())).await {
@@ -152,17 +157,23 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
 }
 
 /// Returns the result of a run that cannot be continued.
-fn never_continued(claim: &Claim, why: &str, next: &str) -> Ended {
-    match claim.steps.is_empty() {
+fn never_continued(plan: &Plan, records: &[StepRecord], why: &str, next: &str) -> Ended {
+    match records.is_empty() {
         true => Ended::Failed(messages::nothing_done(why, next)),
         false => {
-            let mut steps = claim.steps.clone();
+            let mut steps = records.to_vec();
             // The outcome of a started step was never read back, so it is unknown.
             for step in steps.iter_mut().filter(|step| step.state == StepState::Intended) {
                 step.state = StepState::Unknown;
             }
-            let so_far = messages::so_far(&claim.plan, &steps);
-            Ended::Unknown(format!("{why}, but the run had begun. {so_far}. {next}"))
+            let note = format!("{why}, but the run had begun. {}. {next}", messages::so_far(plan, &steps));
+            let is_left_in_effect = plan.flow.undo == UndoWhen::Always
+                && messages::has_changed(&plan.steps, &steps)
+                && steps.iter().all(|step| step.phase != Phase::Undo);
+            match is_left_in_effect {
+                true => Ended::FailedWith(RunFailure::UndoFailed, note),
+                false => Ended::Unknown(note),
+            }
         }
     }
 }
@@ -186,8 +197,8 @@ impl<'a> Attempt<'a> {
         let steps = done.filter_map(|record| self.plan().step(record.phase, record.index));
         let (ledger, mut seen) = (&self.runner.ledger, Vec::new());
         for object in steps.filter_map(Step::object).filter(|object| !watcher::is_watched(&object.kind)) {
-            let now = cluster.get(object).await.ok();
-            seen.extend(now.and_then(|now| watcher::unwatched(cluster.name(), &now, ledger.keys())));
+            let live = cluster.get(object).await.ok();
+            seen.extend(live.and_then(|live| watcher::unwatched(cluster.name(), &live, ledger.keys())));
         }
         if seen.is_empty() {
             return;
@@ -219,35 +230,40 @@ impl<'a> Attempt<'a> {
             Phase::Undo => Some(UndoReason::stored(run.undo_cause, run.undo_because.as_deref())),
             Phase::Verify | Phase::Stop | Phase::Done => None,
         };
-        let reason = match reason {
-            Some(reason) => reason,
-            None => match Box::pin(self.verify()).await? {
-                // Somebody may have ended the temporary change early.
-                VerifyOutcome::Holds | VerifyOutcome::Cancelled(_) if self.is_temporary() => {
-                    UndoReason { cause: UndoCause::TimeIsOver, text: messages::TIME_IS_OVER.into() }
-                }
-                VerifyOutcome::Holds => return self.verified().await,
-                VerifyOutcome::Fails(why) => UndoReason {
-                    cause: UndoCause::VerificationFailed,
-                    text: messages::not_verified(self.plan(), why),
-                },
-                VerifyOutcome::Unknown(why) => return Ok(Exit::Ended(Ended::Unknown(why))),
-                VerifyOutcome::Reverted(tool) if self.plan().undoable(&self.records).len() <= 1 => {
-                    return Ok(Exit::Ended(Ended::Failed(messages::reverted(tool))));
-                }
-                VerifyOutcome::Reverted(tool) => {
-                    UndoReason { cause: UndoCause::Other, text: messages::reverted(tool) }
-                }
-                // The fault of a drill is undone even if somebody cancels the run.
-                VerifyOutcome::Cancelled(by) if self.plan().fault().is_some() => {
-                    UndoReason::cancelled(&self.name_of(&by).await)
-                }
-                VerifyOutcome::Cancelled(by) => {
-                    let by = self.name_of(&by).await;
-                    let note = messages::cancelled_in_verify(&by, self.plan(), &self.records);
-                    return Ok(Exit::Ended(Ended::Cancelled(note)));
-                }
+        match reason {
+            Some(reason) => Box::pin(self.undo(reason)).await,
+            None => self.verify_and_undo_if_needed().await,
+        }
+    }
+
+    /// Verifies the changes. Undoes them if they did not help, or if they must not stay.
+    async fn verify_and_undo_if_needed(&mut self) -> Result<Exit> {
+        let reason = match Box::pin(self.verify()).await? {
+            // Somebody may have ended the temporary change early.
+            VerifyOutcome::Holds | VerifyOutcome::Cancelled(_) if self.is_temporary() => {
+                UndoReason { cause: UndoCause::TimeIsOver, text: messages::TIME_IS_OVER.into() }
+            }
+            VerifyOutcome::Holds => return self.verified().await,
+            VerifyOutcome::Fails(why) => UndoReason {
+                cause: UndoCause::VerificationFailed,
+                text: messages::not_verified(self.plan(), why),
             },
+            VerifyOutcome::Unknown(why) => return Ok(Exit::Ended(Ended::Unknown(why))),
+            VerifyOutcome::Reverted(tool) if self.plan().undoable(&self.records).len() <= 1 => {
+                return Ok(Exit::Ended(Ended::Failed(messages::reverted(tool))));
+            }
+            VerifyOutcome::Reverted(tool) => {
+                UndoReason { cause: UndoCause::Other, text: messages::reverted(tool) }
+            }
+            // The fault of a drill is undone even if somebody cancels the run.
+            VerifyOutcome::Cancelled(by) if self.plan().is_drill() => {
+                UndoReason::cancelled(&self.name_of(&by).await)
+            }
+            VerifyOutcome::Cancelled(by) => {
+                let by = self.name_of(&by).await;
+                let note = messages::cancelled_in_verify(&by, self.plan(), &self.records);
+                return Ok(Exit::Ended(Ended::Cancelled(note)));
+            }
         };
         Box::pin(self.undo(reason)).await
     }
@@ -290,7 +306,7 @@ impl<'a> Attempt<'a> {
 
     /// Returns true while the run removes a temporary change or a drill, which must not stay (G6).
     pub fn must_undo(&self) -> bool {
-        self.is_undoing && (self.is_temporary() || self.plan().fault().is_some())
+        self.is_undoing && (self.is_temporary() || self.plan().is_drill())
     }
 
     /// Returns true if a call that has been failing since `began` should be retried. The undo of a
@@ -299,11 +315,11 @@ impl<'a> Attempt<'a> {
     pub fn may_retry(&self, error: &ClusterError, began: Instant) -> bool {
         let is_refusal = matches!(error, ClusterError::Forbidden { .. } | ClusterError::Invalid { .. });
         // Count the time of earlier workers too, so that restarts do not delay the call for help.
-        let open =
+        let pending_undo =
             self.records.iter().find(|one| (one.phase, one.state) == (Phase::Undo, StepState::Intended));
-        let stored =
-            open.and_then(|one| Duration::try_from(Timestamp::now().duration_since(one.intended_at)).ok());
-        let waited = began.elapsed().max(stored.unwrap_or_default());
+        let pending_for = pending_undo
+            .and_then(|one| Duration::try_from(Timestamp::now().duration_since(one.intended_at)).ok());
+        let waited = began.elapsed().max(pending_for.unwrap_or_default());
         is_transient(error)
             || is_refusal && self.must_undo() && waited < self.runner.config.retry_refused_undo
     }
@@ -369,7 +385,8 @@ impl<'a> Attempt<'a> {
     /// Says in the log and on the card that an undo failed, and that Petrel tries again.
     pub async fn report_late_undo(&self, error: &ClusterError) -> Result<()> {
         tracing::warn!(%error, "cannot undo a change yet; trying again");
-        self.show_progress(&format!("{NOT_UNDONE_YET}. Trying again: {error}")).await
+        let line = format!("Not undone yet. Trying again: {error}");
+        self.lease.write(|| self.runner.ledger.report_late_undo(self.lease.fence(), &line)).await
     }
 
     /// Stores the intent of a step, and returns the stored time.
@@ -399,10 +416,10 @@ impl<'a> Attempt<'a> {
         &mut self,
         phase: Phase,
         index: u32,
-        taken: &StepResult,
+        result: &StepResult,
         done: StepOutcome,
     ) -> Result<()> {
-        let (state, outcome) = match taken {
+        let (state, outcome) = match result {
             StepResult::Done => (StepState::Done, done),
             StepResult::Failed(why) => (StepState::Failed, StepOutcome::because(why)),
             StepResult::Denied(why) => {
@@ -411,7 +428,7 @@ impl<'a> Attempt<'a> {
             StepResult::Unknown(why) => (StepState::Unknown, StepOutcome::because(why)),
             StepResult::Conflict(_) | StepResult::Cancelled(_) => return Ok(()),
         };
-        tracing::info!(step = index, ?taken, "a step has ended");
+        tracing::info!(step = index, ?result, "a step has ended");
         self.finish(phase, index, state, &outcome).await
     }
 
@@ -487,6 +504,24 @@ pub(super) fn is_transient(error: &ClusterError) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_temporary_change_that_no_worker_can_continue_ends_as_not_undone() {
+        let mut plan = ledger::testing::plan("checkout");
+        let done = [StepRecord {
+            phase: Phase::Act,
+            index: 0,
+            state: StepState::Done,
+            intent: Value::Null,
+            outcome: None,
+            intended_at: ledger::testing::NOW,
+            ended_at: None,
+        }];
+        assert!(matches!(never_continued(&plan, &done, "why", "next"), Ended::Unknown(_)));
+        plan.flow.undo = UndoWhen::Always;
+        let ended = never_continued(&plan, &done, "why", "next");
+        assert!(matches!(ended, Ended::FailedWith(RunFailure::UndoFailed, _)));
+    }
 
     #[test]
     fn an_undo_that_the_previous_version_began_keeps_its_cause() {

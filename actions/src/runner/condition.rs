@@ -195,6 +195,14 @@ pub(super) fn number(seen: &Value, pointer: &str) -> i64 {
     seen.pointer(pointer).and_then(Value::as_i64).unwrap_or(0)
 }
 
+/// Reads a number of pods, such as `2`, or `25%` of `all`. Rounds up.
+pub(super) fn share_of(value: &Value, all: i64) -> Option<i64> {
+    match value {
+        Value::String(share) => Some((all * share.trim_end_matches('%').parse::<i64>().ok()? + 99) / 100),
+        count => count.as_i64(),
+    }
+}
+
 fn text<'a>(seen: &'a Value, pointer: &str) -> Option<&'a str> {
     seen.pointer(pointer).and_then(Value::as_str)
 }
@@ -219,10 +227,14 @@ fn replicas(seen: &Value, count: i64) -> ConditionState {
         return Waiting("waiting for the controller to see the change".into());
     }
     let (ready, all) = (number(seen, "/status/readyReplicas"), number(seen, "/status/replicas"));
-    if ready == count && all == count {
+    // A Deployment that is paused during a rollout keeps its surge pods until it resumes.
+    let has_surge = seen["spec"]["paused"] == true && number(seen, "/status/updatedReplicas") < all;
+    let surge = share_of(&seen["spec"]["strategy"]["rollingUpdate"]["maxSurge"], count);
+    let most = count + surge.filter(|_| has_surge && count > 0).unwrap_or(0);
+    if ready >= count && all <= most {
         Holds
-    } else if all > count {
-        let extra = all - count;
+    } else if all > most {
+        let extra = all - most;
         let pods = if extra == 1 { "pod" } else { "pods" };
         Waiting(format!("{extra} {pods} must still terminate"))
     } else {
@@ -303,7 +315,11 @@ fn is_of_our_rollout(exceeded: &Value, seen: &Value, written: Option<&LastWrites
 
 fn stateful_set(seen: &Value) -> ConditionState {
     let wanted = seen.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
-    let (ready, updated) = (number(seen, "/status/readyReplicas"), number(seen, "/status/updatedReplicas"));
+    let ready = match number(seen, "/spec/minReadySeconds") {
+        0 => number(seen, "/status/readyReplicas"),
+        _ => number(seen, "/status/availableReplicas"),
+    };
+    let updated = number(seen, "/status/updatedReplicas");
     if ready < wanted {
         return Waiting(format!("{ready} of {wanted} pods ready"));
     }
@@ -332,7 +348,7 @@ fn daemon_set(seen: &Value) -> ConditionState {
     }
 }
 
-fn updates_on_delete(seen: &Value) -> bool {
+pub(super) fn updates_on_delete(seen: &Value) -> bool {
     text(seen, "/spec/updateStrategy/type") == Some("OnDelete")
 }
 

@@ -92,6 +92,8 @@ fn a_stateful_set_is_rolled_out_when_its_pods_have_the_new_revision() {
     let rolling = json!({"replicas": 3, "updateStrategy": {"type": "RollingUpdate"}});
     let partition = json!({"replicas": 3, "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"partition": 2}}});
     let on_delete = json!({"replicas": 3, "updateStrategy": {"type": "OnDelete"}});
+    let slow = json!({"replicas": 3, "minReadySeconds": 30});
+    let available = |count| json!({"observedGeneration": 2, "readyReplicas": 3, "updatedReplicas": 3, "availableReplicas": count});
     let status = |ready, updated, current: &str| json!({"observedGeneration": 2, "readyReplicas": ready, "updatedReplicas": updated, "currentRevision": current, "updateRevision": "b"});
     let table = [
         (&rolling, status(2, 1, "a"), waiting("2 of 3 pods ready")),
@@ -103,6 +105,8 @@ fn a_stateful_set_is_rolled_out_when_its_pods_have_the_new_revision() {
         (&partition, status(3, 1, "a"), Holds),
         (&on_delete, status(2, 0, "a"), waiting("2 of 3 pods ready")),
         (&on_delete, status(3, 0, "a"), Holds),
+        (&slow, available(2), waiting("2 of 3 pods ready")),
+        (&slow, available(3), Holds),
     ];
     for (spec, status, expected) in table {
         let seen = workload(2, spec.clone(), status.clone());
@@ -181,6 +185,20 @@ fn the_number_of_replicas_must_be_exact_and_all_ready() {
         let found = look(&Condition::Replicas { object: object("Deployment"), count: 6 }, Some(&seen));
         assert_eq!(found, expected);
     }
+}
+
+#[test]
+fn a_deployment_that_is_paused_during_a_rollout_is_scaled_with_its_surge_pods() {
+    let scaled = |updated: u32, all: u32, ready: u32| {
+        let spec = json!({"replicas": 6, "paused": true, "strategy": {"rollingUpdate": {"maxSurge": "25%"}}});
+        let status = json!({"observedGeneration": 2, "updatedReplicas": updated, "replicas": all, "readyReplicas": ready});
+        let condition = Condition::Replicas { object: object("Deployment"), count: 6 };
+        look(&condition, Some(&workload(2, spec, status)))
+    };
+    assert_eq!(scaled(2, 8, 8), Holds);
+    assert_eq!(scaled(2, 8, 5), waiting("5 of 6 pods ready"));
+    assert_eq!(scaled(2, 9, 9), waiting("1 pod must still terminate"));
+    assert_eq!(scaled(8, 8, 8), waiting("2 pods must still terminate"), "there is no rollout");
 }
 
 #[test]

@@ -18,7 +18,7 @@ impl Attempt<'_> {
     /// Call this before the result is stored, so that another worker repeats it after a crash.
     pub async fn disown(&self, ended: &Ended) -> Result<()> {
         if self.last_change().is_none()
-            && !matches!(ended, Ended::Unknown(_) | Ended::With(RunFailure::UndoFailed, _))
+            && !matches!(ended, Ended::Unknown(_) | Ended::FailedWith(RunFailure::UndoFailed, _))
         {
             return Ok(());
         }

@@ -7,8 +7,9 @@
 //! Therefore, at most one copy of the patch can succeed, even if some arrive late.
 //! The plan fixes the names of created objects and the uids of deleted ones.
 
+use super::written::has_values;
 use crate::json::items;
-use crate::objects::{STEP_ANNOTATION, quantity, revision_number};
+use crate::objects::{STEP_ANNOTATION, revision_number};
 use jiff::Timestamp;
 use ledger::{PatchKind, Phase, Request, Step, StepRecord};
 use serde::{Deserialize, Serialize};
@@ -80,6 +81,10 @@ pub(super) struct StepOutcome {
     /// A signature of the spec without the number of replicas.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub unscaled: Option<String>,
+    /// Signatures of the values that the API server stored instead of those in the patch. `None` if
+    /// the stored values are unknown, as in outcomes of earlier versions of Petrel.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub mutated: Option<Vec<String>>,
     /// The number of replicas after the change.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub replicas: Option<i64>,
@@ -292,63 +297,6 @@ fn operations(body: &Value, intent: &Intent, key: Option<&String>, resource_vers
         all.push(json!({"op": "add", "path": format!("/metadata/annotations/{annotation}"), "value": key}));
     }
     all.into()
-}
-
-/// Returns true if the object has the values that a patch writes. Placeholders match any value.
-pub(super) fn has_values(step: &Step, seen: &Value) -> bool {
-    match step {
-        Step::Subresource { kind: PatchKind::Json, body, .. }
-        | Step::Patch { kind: PatchKind::Json, body, .. } => items(body).all(|operation| {
-            let value = operation["path"].as_str().and_then(|path| seen.pointer(path));
-            match operation["op"].as_str() {
-                Some("add" | "replace") => contains(value.unwrap_or(&Value::Null), &operation["value"]),
-                Some("remove") => value.is_none(),
-                _ => true,
-            }
-        }),
-        Step::Subresource { body, .. } | Step::Patch { body, .. } => contains(seen, body),
-        _ => false,
-    }
-}
-
-/// Returns true if the object has at least one value that a patch wrote, and that `undo` restores.
-pub(super) fn has_some_values(step: &Step, undo: &Step, seen: &Value) -> bool {
-    fn remains(seen: &Value, wrote: &Value, undo: &Value) -> bool {
-        match wrote {
-            Value::Object(fields) => fields.iter().any(|(name, wrote)| {
-                // If the undo patch has `null` here, it removes all fields below, so it covers each
-                // of them.
-                let undo = if undo.is_null() { Some(undo) } else { undo.get(name) };
-                undo.is_some_and(|undo| remains(&seen[name], wrote, undo))
-            }),
-            Value::Array(all) if all.iter().all(|item| item.get("name").is_some()) => {
-                all.iter().any(|wrote| {
-                    let named = |list| items(list).find(|item| item["name"] == wrote["name"]);
-                    named(seen).zip(named(undo)).is_some_and(|(seen, undo)| remains(seen, wrote, undo))
-                })
-            }
-            _ => contains(seen, wrote) && !contains(seen, undo),
-        }
-    }
-    matches!((step, undo), (Step::Patch { body, .. }, Step::Patch { body: undo, .. }) if remains(seen, body, undo))
-}
-
-/// Returns true if a value has all wanted fields with their values. List items are matched by name.
-pub(super) fn contains(seen: &Value, wanted: &Value) -> bool {
-    match (seen, wanted) {
-        (_, Value::Object(fields)) if fields.contains_key("$") => true,
-        (_, Value::Object(fields)) => {
-            fields.iter().all(|(name, wanted)| contains(seen.get(name).unwrap_or(&Value::Null), wanted))
-        }
-        (Value::Array(seen), Value::Array(wanted))
-            if wanted.iter().all(|item| item.get("name").is_some()) =>
-        {
-            wanted.iter().all(|wanted| {
-                seen.iter().any(|item| item.get("name") == wanted.get("name") && contains(item, wanted))
-            })
-        }
-        _ => seen == wanted || quantity(seen).is_some_and(|seen| Some(seen) == quantity(wanted)),
-    }
 }
 
 fn object_at<'a>(value: &'a mut Value, key: &str) -> &'a mut Map<String, Value> {

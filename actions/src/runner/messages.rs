@@ -2,7 +2,9 @@
 
 use crate::objects::{STEP_ANNOTATION, masked};
 use crate::words;
-use ledger::{GivenChoice, ObjectRef, Phase, Plan, Step, StepRecord, StepState, Target, UndoCause};
+use ledger::{
+    GivenChoice, ObjectRef, PatchKind, Phase, Plan, Step, StepRecord, StepState, Target, UndoCause,
+};
 
 /// The reason to undo a temporary change at its planned end.
 pub(super) const TIME_IS_OVER: &str = "the time of the temporary change is over";
@@ -13,6 +15,8 @@ pub(super) const NOT_UNDONE: &str = "Not undone";
 /// Maximum number of changes that a message lists.
 /// For longer plans, the message gives only the number of changes.
 const MAX_LISTED_CHANGES: usize = 10;
+/// Maximum number of characters of the previous state in a message.
+const MAX_PRIOR_CHARS: usize = 300;
 
 /// Returns the sentences of the report of a failed verification that a card shows: the cause, the
 /// cluster's warnings, and why the change remains. Only for display: the text can be foreign.
@@ -105,10 +109,32 @@ pub(super) fn put_back(plan: &Plan, records: &[StepRecord]) -> String {
     if empty {
         return remove.unwrap_or_else(|| "The previous state was not recorded.".to_string());
     }
+    if let Some(command) = undo_command(plan) {
+        return format!("To undo this by hand in {}, run {command}.", plan.target.cluster);
+    }
     // The message goes to chats and to the audit log, so it must not contain secrets.
-    let prior: String = plain(&masked(&plan.prior).to_string()).chars().take(300).collect();
+    let prior: String = plain(&masked(&plan.prior).to_string()).chars().take(MAX_PRIOR_CHARS).collect();
     let remove = remove.map(|remove| format!("{remove} ")).unwrap_or_default();
     format!("{remove}To undo this by hand, restore the previous state: {prior}")
+}
+
+/// Returns the `kubectl` command that restores the previous state, in backticks. Returns `None` if
+/// that needs more than one patch, or if the patch is long, has secrets or is not safe to quote.
+fn undo_command(plan: &Plan) -> Option<String> {
+    let mut patches = plan.undo.iter().filter(|step| !matches!(step, Step::Suspend { .. }));
+    let (Some(Step::Patch { object, kind, body }), None) = (patches.next(), patches.next()) else {
+        return None;
+    };
+    let kind = match kind {
+        PatchKind::Merge => "merge",
+        PatchKind::Strategic => "strategic",
+        PatchKind::Apply | PatchKind::Json => return None,
+    };
+    let patch = body.to_string();
+    // Shells and chats treat these characters specially, or may change them.
+    let is_literal = patch.chars().all(|one| one.is_ascii_graphic() && !matches!(one, '\'' | '`' | '\\'));
+    (*body == plan.prior && masked(body) == *body && is_literal && patch.len() <= MAX_PRIOR_CHARS)
+        .then(|| format!("`kubectl patch {} --type {kind} -p '{patch}'`", kubectl_name(object)))
 }
 
 /// Returns the objects that the run has created, and that its undo steps have not deleted yet.
@@ -130,10 +156,15 @@ fn left_behind<'a>(plan: &'a Plan, records: &'a [StepRecord]) -> impl Iterator<I
 
 /// Returns the `kubectl` command that deletes an object, in backticks.
 fn delete(object: &ObjectRef) -> String {
+    format!("`kubectl delete {}`", kubectl_name(object))
+}
+
+/// Returns the arguments of `kubectl` that name an object: `deployment.apps checkout -n shop`.
+fn kubectl_name(object: &ObjectRef) -> String {
     // Name the API group, because custom resources of different groups can have the same kind.
     let group = object.api_version.split_once('/').map(|(group, _)| format!(".{group}")).unwrap_or_default();
     let namespace = object.namespace.as_ref().map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
-    format!("`kubectl delete {}{group} {}{namespace}`", object.kind.to_lowercase(), object.name)
+    format!("{}{group} {}{namespace}", object.kind.to_lowercase(), object.name)
 }
 
 pub(super) fn nothing_done(why: &str, next: &str) -> String {
@@ -151,7 +182,7 @@ pub(super) fn reverted(tool: &str) -> String {
 
 /// Returns the message for a failed verification. Says so if the problem is older than the change.
 pub(super) fn not_verified(plan: &Plan, why: String) -> String {
-    match plan.blast.was_failing() {
+    match plan.blast.was_failing {
         true => format!("{}. Pods were already failing before this change", why.trim_end_matches('.')),
         false => why,
     }
@@ -296,7 +327,7 @@ pub(super) fn rolled_back(plan: &Plan, cause: UndoCause, because: &str, trouble:
     let unsettled =
         trouble.map(|trouble| format!(", but there is a problem: {trouble}. Check with `{}`", look_at(plan)));
     let unsettled = unsettled.unwrap_or_default();
-    if plan.fault().is_none() {
+    if !plan.is_drill() {
         return format!("{because}. Undone{unsettled}");
     }
     // This is the normal end of a drill that nobody repaired.
@@ -353,6 +384,22 @@ mod tests {
         assert!(unknown(&plan, Phase::Undo, &created, 0, "key", "no answer").contains(command));
         assert!(!put_back(&plan, &[]).contains("kubectl"));
         assert!(!put_back(&plan, &[done(Phase::Act), done(Phase::Undo)]).contains("kubectl"));
+    }
+
+    #[test]
+    fn messages_contain_a_patch_command_only_if_it_is_complete_and_safe() {
+        let advice = |name: &str, value: &str| {
+            let prior = json!({"env": [{"name": name, "value": value}]});
+            let object = ObjectRef::new("apps/v1", "Deployment", Some("shop"), "checkout");
+            let undo = vec![Step::Patch { object, kind: PatchKind::Strategic, body: prior.clone() }];
+            put_back(&Plan { prior, undo, ..ledger::testing::plan("checkout") }, &[])
+        };
+        let command = r#"`kubectl patch deployment.apps checkout -n shop --type strategic -p '{"env":[{"name":"LEVEL","value":"info"}]}'`"#;
+        assert!(advice("LEVEL", "info").contains(command));
+        assert!(!advice("DB_PASSWORD", "swordfish").contains("kubectl"));
+        for value in ["';reboot;'", "`reboot`", "a\nb", "a.".repeat(MAX_PRIOR_CHARS).as_str()] {
+            assert!(!advice("LEVEL", value).contains("kubectl"), "{value}");
+        }
     }
 
     #[test]

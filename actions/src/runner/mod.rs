@@ -2,11 +2,12 @@
 //! The runner makes the changes, verifies them, and undoes them if they did not help.
 //! The plan contains all decisions. A crash at any point loses nothing and repeats no change (G5).
 //!
-//! The modules `effect`, `condition`, `pods`, `progress` and `messages` decide without I/O.
-//! The other modules do the I/O.
+//! The modules `effect`, `written`, `condition`, `pods`, `progress` and `messages` decide without
+//! I/O. The other modules do the I/O.
 
 mod act;
 mod attempt;
+mod comparison;
 mod condition;
 mod disown;
 mod drain;
@@ -36,6 +37,7 @@ mod verify;
 mod wait;
 mod waiting;
 mod worker;
+mod written;
 
 pub(crate) use condition::trouble;
 pub use health::{TargetHealth, health};

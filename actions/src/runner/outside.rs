@@ -74,23 +74,23 @@ impl<'a> Attempt<'a> {
         match step {
             Step::OnHost { at_once, .. } => Box::pin(self.on_hosts(index, *at_once)).await,
             step => {
-                let (taken, answer) = match step {
+                let (result, answer) = match step {
                     Step::Suspend { owner } => (Box::pin(self.suspend(phase, owner)).await?, None),
                     Step::Helm { .. } => (Box::pin(self.helm(phase, index, step)).await?, None),
                     Step::Notify { room, text } => {
                         (Box::pin(self.notify(phase, index, room, text)).await?, None)
                     }
                     Step::Script { command, answer } => {
-                        let (taken, output) = Box::pin(self.script(command)).await;
-                        (taken, output.filter(|_| answer.is_some()))
+                        let (result, output) = Box::pin(self.script(command)).await;
+                        (result, output.filter(|_| answer.is_some()))
                     }
                     step => Box::pin(self.call(phase, index, step)).await?,
                 };
                 let at = matches!(step, Step::Suspend { .. } | Step::Helm { .. }).then(Timestamp::now);
-                let is_visible = taken == StepResult::Done && Box::pin(self.is_visible(phase, index)).await;
+                let is_visible = result == StepResult::Done && Box::pin(self.is_visible(phase, index)).await;
                 let done = StepOutcome { answer, at, is_visible, ..StepOutcome::default() };
-                self.store_result(phase, index, &taken, done).await?;
-                Ok(taken)
+                self.store_result(phase, index, &result, done).await?;
+                Ok(result)
             }
         }
     }
@@ -134,9 +134,9 @@ impl<'a> Attempt<'a> {
                 }
             };
             if is_over || Instant::now() >= give_up {
-                let taken =
+                let result =
                     if may_have_happened { StepResult::Unknown(why) } else { StepResult::Failed(why) };
-                return Ok((taken, None));
+                return Ok((result, None));
             }
             if phase == Phase::Act
                 && !may_have_happened
@@ -188,17 +188,17 @@ impl<'a> Attempt<'a> {
         let (mut first, mut failures, mut is_unknown) = (StepResult::Done, Vec::new(), false);
         while let Some((next, ran)) = runs.next().await {
             let output = ran.as_ref().ok().map(|text| redact(text).chars().take(LONGEST_OUTPUT).collect());
-            let taken = match ran {
+            let result = match ran {
                 Ok(_) => StepResult::Done,
                 Err(CallError::Lost(why)) => StepResult::Unknown(why),
                 Err(CallError::NotSent(why) | CallError::Failed(why)) => StepResult::Failed(why),
             };
-            is_unknown |= matches!(taken, StepResult::Unknown(_));
-            failures.extend(taken.clone().failure_reason());
-            self.store_result(Phase::Act, next, &taken, StepOutcome { output, ..StepOutcome::default() })
+            is_unknown |= matches!(result, StepResult::Unknown(_));
+            failures.extend(result.clone().failure_reason());
+            self.store_result(Phase::Act, next, &result, StepOutcome { output, ..StepOutcome::default() })
                 .await?;
             if next == index {
-                first = taken;
+                first = result;
             }
         }
         // If the plan has only these commands, end the run without asking people how to continue.

@@ -8,8 +8,8 @@ use crate::runner::lease::{Exit, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Asks, Decision, GivenChoice, LiveValues, Phase, Quorum, RunChoice, RunQuestion, RunWait, filled,
-    placeholders, readable,
+    Actor, Decision, GivenChoice, LiveValues, Phase, QuestionKind, Quorum, RunChoice, RunQuestion, RunWait,
+    filled, placeholders, readable,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -39,9 +39,9 @@ impl Attempt<'_> {
         let question = self.asked(index, failed_at)?;
         let given = question.settled(&self.request().ask.person, &self.claim.answers)?;
         let is_about_it = match question.asks {
-            Asks::Failure { .. } | Asks::Denied { .. } => phase == Phase::Act,
-            Asks::Overwrite { .. } => phase == Phase::Undo,
-            Asks::Approval { .. } | Asks::Paused { .. } => false,
+            QuestionKind::Failure { .. } | QuestionKind::Denied { .. } => phase == Phase::Act,
+            QuestionKind::Overwrite { .. } => phase == Phase::Undo,
+            QuestionKind::Approval { .. } | QuestionKind::Paused { .. } => false,
         };
         let choices = question.choices(self.plan(), &self.records);
         (is_about_it && choices.contains(&given.choice)).then_some(given)
@@ -58,17 +58,17 @@ impl Attempt<'_> {
     pub async fn ask_about_failure(
         &self,
         index: u32,
-        asks: Asks,
+        asks: QuestionKind,
         failed_at: Timestamp,
         until: Timestamp,
     ) -> Result<Actor> {
         let progress = match &asks {
-            Asks::Failure { why } => format!("step {} failed: {why}", index + 1),
-            Asks::Denied { why } | Asks::Overwrite { why } => why.clone(),
-            Asks::Approval { .. } | Asks::Paused { .. } => String::new(),
+            QuestionKind::Failure { why } => format!("step {} failed: {why}", index + 1),
+            QuestionKind::Denied { why } | QuestionKind::Overwrite { why } => why.clone(),
+            QuestionKind::Approval { .. } | QuestionKind::Paused { .. } => String::new(),
         };
         let waits_for = match &asks {
-            Asks::Overwrite { .. } => "somebody decides whether Petrel may undo a change".to_string(),
+            QuestionKind::Overwrite { .. } => "somebody decides whether Petrel may undo a change".to_string(),
             _ => format!("somebody decides what to do about step {}", index + 1),
         };
         let question = Some(RunQuestion { step: index, asks, asked_at: failed_at });
@@ -86,11 +86,12 @@ impl Attempt<'_> {
         let until = since + SignedDuration::from_secs(step.within_s.into());
         let asked = self.asked(index, since);
         let show = match asked.map(|question| &question.asks) {
-            Some(Asks::Approval { show, .. }) => show.clone(),
+            Some(QuestionKind::Approval { show, .. }) => show.clone(),
             _ => self.shown(step.show).await,
         };
         let quorum = self.quorum(&step);
-        let question = RunQuestion { step: index, asks: Asks::Approval { quorum, show }, asked_at: since };
+        let question =
+            RunQuestion { step: index, asks: QuestionKind::Approval { quorum, show }, asked_at: since };
         let given = question.settled(&self.request().ask.person, &self.claim.answers);
         match given.filter(|_| asked.is_some()) {
             Some(given) if given.choice == RunChoice::Approve => {

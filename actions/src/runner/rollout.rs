@@ -5,20 +5,22 @@
 //! By default, it then replaces no other pods.
 
 use super::attempt::Attempt;
-use super::condition::{ConditionState, number, observed};
+use super::condition::{ConditionState, number, observed, share_of};
 use super::effect::{status_condition, uid};
+use crate::cluster::ClusterError;
 use crate::json::{has_condition, items};
 use crate::objects::{Selector, in_trouble, pods_of, text};
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, Step};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const HASH: &str = "/metadata/labels/controller-revision-hash";
 /// A pod that is not ready after this time blocks its StatefulSet.
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
+const PARTITION: &str = "/spec/updateStrategy/rollingUpdate/partition";
 const REVISIONS: u32 = 500;
 /// Maximum number of nodes that a message names.
 const NAMED: usize = 10;
@@ -40,7 +42,7 @@ impl Attempt<'_> {
         }
         let Ok(pods) = pods_of(&self.cluster, object, workload).await else { return waits };
         let blocking = match object.kind.as_str() {
-            "StatefulSet" => stuck(workload, &pods, elapsed).into_iter().collect(),
+            "StatefulSet" => stuck(workload, &pods, elapsed, Timestamp::now()).into_iter().collect(),
             "DaemonSet" => {
                 let down = self.down(&pods).await;
                 let newest = if down.is_empty() { None } else { self.newest(object, workload).await };
@@ -78,6 +80,19 @@ impl Attempt<'_> {
             names.push(name);
         }
         ConditionState::Waiting(format!("replacing {}, which blocked the rollout", names.join(", ")))
+    }
+
+    /// Checks the pods of a rollout whose status is complete, if it has a partition. The status of
+    /// a StatefulSet is wrong after a rollback: it counts the pods below the partition as updated.
+    pub async fn check_partition(
+        &self,
+        object: &ObjectRef,
+        workload: &Value,
+    ) -> Result<ConditionState, ClusterError> {
+        if number(workload, PARTITION) == 0 {
+            return Ok(ConditionState::Holds);
+        }
+        Ok(from_partition(workload, &pods_of(&self.cluster, object, workload).await?))
     }
 
     /// Returns the nodes that a verified rollout has not reached: `node-3, which is down`.
@@ -132,24 +147,57 @@ fn is_ready(pod: &Value) -> bool {
     has_condition(pod, "Ready") && pod["metadata"]["deletionTimestamp"].is_null()
 }
 
+/// Returns when a pod last became ready, or stopped being ready.
+fn readiness_changed(pod: &Value) -> Option<Timestamp> {
+    text(status_condition(pod, "Ready")?, "/lastTransitionTime").parse().ok()
+}
+
+/// Returns the pods that a StatefulSet should have, in their order. Missing pods are `None`.
+fn in_order<'a>(set: &Value, pods: &'a [Value]) -> Vec<Option<&'a Value>> {
+    let ordinal = |pod: &Value| text(pod, "/metadata/name").rsplit('-').next()?.parse::<i64>().ok();
+    let by_ordinal: BTreeMap<i64, &'a Value> =
+        pods.iter().filter_map(|pod| Some((ordinal(pod)?, pod))).collect();
+    let (start, replicas) = (number(set, "/spec/ordinals/start"), set["spec"]["replicas"].as_i64());
+    // One missing pod is enough for the callers, and `replicas` can be huge.
+    let count = replicas.unwrap_or(1).min(pods.len() as i64 + 1);
+    (start..start + count).map(|ordinal| by_ordinal.get(&ordinal).copied()).collect()
+}
+
+fn is_updated(set: &Value, pod: &Value) -> bool {
+    text(pod, HASH) == text(set, "/status/updateRevision")
+}
+
+/// Checks that a StatefulSet's pods from its partition on are updated and ready.
+fn from_partition(set: &Value, pods: &[Value]) -> ConditionState {
+    let partition = number(set, PARTITION);
+    let due = (set["spec"]["replicas"].as_i64().unwrap_or(1) - partition).max(0);
+    let above = in_order(set, pods).into_iter().skip(partition as usize).flatten();
+    let updated = above.filter(|pod| is_updated(set, pod) && is_ready(pod)).count() as i64;
+    if updated < due {
+        return ConditionState::Waiting(format!("{updated} of {due} pods updated (partition {partition})"));
+    }
+    ConditionState::Holds
+}
+
 /// Returns the pod that blocks a StatefulSet, because it has an earlier revision and cannot start.
 /// `waited` is the time since the change.
-fn stuck<'a>(set: &Value, pods: &'a [Value], waited: Duration) -> Option<&'a Value> {
+fn stuck<'a>(set: &Value, pods: &'a [Value], waited: Duration, now: Timestamp) -> Option<&'a Value> {
     let spec = &set["spec"];
-    let replicas = spec["replicas"].as_u64().unwrap_or(1) as usize;
-    let is_rolling = spec["updateStrategy"]["type"] != "OnDelete";
-    // No pod blocks the StatefulSet while pods are missing, because the controller creates those
-    // first. With the policy `Parallel`, the controller never waits for a pod.
-    if spec["podManagementPolicy"] == "Parallel" || !is_rolling || pods.len() < replicas {
+    // With the policy `Parallel`, the controller never waits for a pod.
+    if spec["podManagementPolicy"] == "Parallel" || spec["updateStrategy"]["type"] == "OnDelete" {
         return None;
     }
-    let ordinal = |pod: &Value| text(pod, "/metadata/name").rsplit('-').next()?.parse::<i64>().ok();
-    let first = pods.iter().filter(|pod| !is_ready(pod)).min_by_key(|pod| ordinal(pod))?;
-    let partition = number(set, "/spec/updateStrategy/rollingUpdate/partition");
-    let updated = number(set, "/spec/ordinals/start") + partition;
-    let is_outdated =
-        text(first, HASH) != text(set, "/status/updateRevision") && ordinal(first) >= Some(updated);
-    let cannot_start = in_trouble(first) || !has_condition(first, "PodScheduled") || waited >= STARTS_WITHIN;
+    // The controller stops at the first pod that is missing or not ready. It creates a missing pod,
+    // but none after a pod that is not ready.
+    let pods = in_order(set, pods);
+    let index = pods.iter().position(|pod| !pod.is_some_and(is_ready))?;
+    let first = pods[index]?;
+    let is_outdated = !is_updated(set, first) && index as i64 >= number(set, PARTITION);
+    // Spare a pod that was ready a moment ago. Members of a quorum often fail their probes while
+    // the controller replaces another member.
+    let is_late =
+        waited >= STARTS_WITHIN && readiness_changed(first).is_none_or(|since| since <= now - STARTS_WITHIN);
+    let cannot_start = in_trouble(first) || !has_condition(first, "PodScheduled") || is_late;
     let is_going = !first["metadata"]["deletionTimestamp"].is_null();
     (is_outdated && cannot_start && !is_going).then_some(first)
 }
@@ -175,18 +223,12 @@ impl<'a> Daemons<'a> {
         now: Timestamp,
     ) -> Daemons<'a> {
         let desired = number(set, "/status/desiredNumberScheduled");
-        let most = match &set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"] {
-            Value::String(share) => {
-                let percent: i64 = share.trim_end_matches('%').parse().unwrap_or(0);
-                (desired * percent + 99) / 100
-            }
-            number => number.as_i64().unwrap_or(1),
-        };
+        let most =
+            share_of(&set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"], desired).unwrap_or(1);
         let is_rolling = set["spec"]["updateStrategy"]["type"] != "OnDelete";
         let least = SignedDuration::from_secs(number(set, "/spec/minReadySeconds"));
         let is_available = |pod: &&Value| {
-            let since = status_condition(pod, "Ready").map(|ready| text(ready, "/lastTransitionTime"));
-            let since = since.and_then(|since| since.parse::<Timestamp>().ok());
+            let since = readiness_changed(pod);
             is_ready(pod)
                 && (least.is_zero() || since.is_some_and(|since| now.duration_since(since) >= least))
         };
@@ -217,7 +259,7 @@ impl<'a> Daemons<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Daemons, stuck, text};
+    use super::{ConditionState, Daemons, from_partition, stuck, text};
     use jiff::Timestamp;
     use serde_json::{Value, json};
     use std::collections::BTreeSet;
@@ -240,10 +282,14 @@ mod tests {
         let mut broken = pod("db-2", "broken", false);
         let blocking = |set: &Value, last: &Value, waited_s: u64| {
             let pods = [last.clone(), pod("db-0", "old", true), pod("db-1", "old", true)];
-            names(stuck(set, &pods, Duration::from_secs(waited_s)))
+            names(stuck(set, &pods, Duration::from_secs(waited_s), "2026-12-24T12:00:00Z".parse().unwrap()))
         };
         assert!(blocking(&set, &broken, 5).is_empty(), "it may be starting");
         assert_eq!(blocking(&set, &broken, 60), ["db-2"]);
+        broken["status"]["conditions"][1]["lastTransitionTime"] = "2026-12-24T11:59:50Z".into();
+        assert!(blocking(&set, &broken, 600).is_empty(), "it was ready a moment ago");
+        broken["status"]["conditions"][1]["lastTransitionTime"] = "2026-12-24T11:59:00Z".into();
+        assert_eq!(blocking(&set, &broken, 600), ["db-2"]);
         broken["status"]["containerStatuses"] =
             json!([{"state": {"waiting": {"reason": "ImagePullBackOff"}}}]);
         assert_eq!(blocking(&set, &broken, 5), ["db-2"]);
@@ -258,13 +304,35 @@ mod tests {
             ("podManagementPolicy", json!("Parallel")),
             ("updateStrategy", json!({"type": "OnDelete"})),
             ("updateStrategy", json!({"rollingUpdate": {"partition": 3}})),
-            ("replicas", json!(4)),
             ("ordinals", json!({"start": 3})),
         ] {
             let mut other = set.clone();
             other["spec"][field] = value;
             assert!(blocking(&other, &broken, 60).is_empty(), "{other}");
         }
+    }
+
+    #[test]
+    fn a_pod_that_cannot_start_blocks_a_stateful_set_also_if_later_pods_are_missing() {
+        let set = json!({"spec": {"replicas": 3}, "status": {"updateRevision": "new"}});
+        let blocking = |name: &str| {
+            let pods = [pod(name, "broken", false)];
+            names(stuck(&set, &pods, Duration::from_secs(60), Timestamp::UNIX_EPOCH))
+        };
+        assert_eq!(blocking("db-0"), ["db-0"]);
+        assert!(blocking("db-1").is_empty(), "the controller creates db-0 first");
+    }
+
+    #[test]
+    fn pods_below_the_partition_do_not_complete_a_rollback() {
+        let spec = json!({"replicas": 3, "updateStrategy": {"rollingUpdate": {"partition": 2}}});
+        let set = json!({"spec": spec, "status": {"updateRevision": "a"}});
+        let check =
+            |last: Value| from_partition(&set, &[pod("db-0", "a", true), pod("db-1", "a", true), last]);
+        let waiting = ConditionState::Waiting("0 of 1 pods updated (partition 2)".into());
+        assert_eq!(check(pod("db-2", "b", true)), waiting);
+        assert_eq!(check(pod("db-2", "a", false)), waiting);
+        assert_eq!(check(pod("db-2", "a", true)), ConditionState::Holds);
     }
 
     /// The numbers in the status are from a real cluster (Kubernetes 1.34).

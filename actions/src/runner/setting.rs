@@ -3,9 +3,9 @@
 //! If the runner cannot tell who has changed a setting, it asks people (G7).
 
 use super::attempt::recorded_why;
-use super::effect::contains;
 use super::question::PEOPLE_DECIDE_WITHIN;
-use super::undo::Undone;
+use super::undo::UndoStepResult;
+use super::written::contains;
 use crate::objects::redact;
 use crate::outside::CallError;
 use crate::runner::attempt::{Attempt, StepResult, UndoReason, backoff};
@@ -15,7 +15,9 @@ use crate::runner::messages;
 use crate::words;
 use http::Method;
 use jiff::Timestamp;
-use ledger::{Asks, Formula, LiveValues, Phase, RunChoice, Step, StepRecord, StepState, has_placeholder};
+use ledger::{
+    Formula, LiveValues, Phase, QuestionKind, RunChoice, Step, StepRecord, StepState, has_placeholder,
+};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -55,14 +57,14 @@ impl Attempt<'_> {
         undo: &Step,
         reason: &UndoReason,
         begun: &mut bool,
-    ) -> Result<Undone> {
+    ) -> Result<UndoStepResult> {
         let known = match self.with_answers(undo) {
             Ok(known) => known,
-            Err(why) => return Ok(Undone::Refused(why)),
+            Err(why) => return Ok(UndoStepResult::Refused(why)),
         };
         let what = words::step(undo, &self.plan().target);
         let record = self.record(Phase::Undo, index);
-        let taken = match record.map(|record| record.state) {
+        let result = match record.map(|record| record.state) {
             Some(StepState::Done | StepState::Skipped) => StepResult::Done,
             Some(StepState::Failed) => StepResult::Failed(recorded_why(record)),
             Some(StepState::Intended) => Box::pin(self.outside(Phase::Undo, index, &known)).await?,
@@ -87,11 +89,11 @@ impl Attempt<'_> {
                 }
                 Setting::Old => {
                     let why = format!("the service already has the values that \"{what}\" would set");
-                    return Ok(Undone::Needless(why));
+                    return Ok(UndoStepResult::Needless(why));
                 }
                 Setting::Changed => {
                     let why = format!("somebody else has changed what \"{what}\" sets");
-                    return Ok(Undone::Refused(why));
+                    return Ok(UndoStepResult::Refused(why));
                 }
                 Setting::Unclear(why) => {
                     self.begin_undo(reason, begun).await?;
@@ -101,9 +103,9 @@ impl Attempt<'_> {
                 }
             },
         };
-        Ok(match taken {
-            StepResult::Unknown(why) => Undone::Undecided(why),
-            taken => taken.failure_reason().map_or(Undone::Done, Undone::Refused),
+        Ok(match result {
+            StepResult::Unknown(why) => UndoStepResult::Undecided(why),
+            result => result.failure_reason().map_or(UndoStepResult::Done, UndoStepResult::Refused),
         })
     }
 
@@ -165,7 +167,7 @@ impl Attempt<'_> {
         if let Some((asked_at, until)) = asked_at.map(|at| (at, at + PEOPLE_DECIDE_WITHIN))
             && Timestamp::now() < until
         {
-            let asks = Asks::Overwrite { why: redact(&why) };
+            let asks = QuestionKind::Overwrite { why: redact(&why) };
             self.ask_about_failure(index, asks, asked_at, until).await?;
         }
         Ok(format!("{why}, and nobody decided in time whether to undo the change"))

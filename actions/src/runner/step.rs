@@ -3,6 +3,7 @@
 
 use super::effect::ChangeEvidence;
 use super::messages::EXPIRED;
+use super::written::WrittenValues;
 use crate::cluster::{Cluster, ClusterError, ExecLimits};
 use crate::live;
 use crate::runner::attempt::{Attempt, StepResult, backoff};
@@ -129,7 +130,7 @@ impl Attempt<'_> {
         let (mut backoff, mut has_warned) = (backoff(), false);
         // Retry quickly after a conflict, to get in between a busy controller's writes.
         let mut busy = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));
-        let (taken, seen) = loop {
+        let (result, seen) = loop {
             let step = match self.ready(context.step, context.must_read).await {
                 Ok(step) => step,
                 Err(NotReady::Now(_)) if Instant::now() < give_up => {
@@ -145,7 +146,7 @@ impl Attempt<'_> {
                 self.send_change(&mut context, &step, began).await
             };
             let error = match next {
-                AfterCall::End(taken, seen) => break (taken, seen),
+                AfterCall::End(result, seen) => break (result, seen),
                 AfterCall::Send => continue,
                 AfterCall::Retry(error) => error,
             };
@@ -168,8 +169,18 @@ impl Attempt<'_> {
         let written = seen.as_ref().filter(|seen| effect::generation(seen) == done.generation);
         let unscaled = written.and_then(effect::unscaled);
         done.unscaled = unscaled.map(|spec| self.runner.ledger.keys().sign(UNSCALED, &spec));
-        self.store_result(context.phase, context.index, &taken, done).await?;
-        Ok(taken)
+        // In a late read, only the generation proves that different values are not those of others.
+        // It does not cover the metadata.
+        let has_own_spec = written.is_some() && done.generation.is_some();
+        let is_own_write =
+            |values: &WrittenValues| !context.must_read || (has_own_spec && !values.differ_in_metadata());
+        done.mutated = seen
+            .as_ref()
+            .and_then(|seen| WrittenValues::of(context.step, seen))
+            .filter(|values| is_own_write(values) || values.are_all_same())
+            .map(|values| values.sign_mutated(self.runner.ledger.keys(), &context.intent.key));
+        self.store_result(context.phase, context.index, &result, done).await?;
+        Ok(result)
     }
 
     /// Reads the step's object once, to find out whether the change has happened.
@@ -180,8 +191,8 @@ impl Attempt<'_> {
             Err(error) if self.may_retry(&error, began) => return AfterCall::Retry(error),
             Err(error) => return AfterCall::End(refused(context, &error), None),
         };
-        if let Err(taken) = self.reading(context, step, seen.as_ref()) {
-            return AfterCall::End(taken, seen);
+        if let Err(result) = self.reading(context, step, seen.as_ref()) {
+            return AfterCall::End(result, seen);
         }
         if seen.is_some() {
             let now = Intent::new(String::new(), seen.as_ref());

@@ -118,7 +118,7 @@ impl Attempt<'_> {
         if !is_begun && step.object().is_none() {
             self.intend_outside(Phase::Stop, index).await?;
         }
-        let taken = match step {
+        let result = match step {
             Step::Wait { conditions, within_s } => {
                 Box::pin(self.wait_in_cleanup(index, conditions, *within_s)).await?
             }
@@ -126,7 +126,7 @@ impl Attempt<'_> {
             step if is_begun => Box::pin(self.rescue(Phase::Stop, index, step)).await?,
             step => Box::pin(self.clean_up_object(index, step)).await?,
         };
-        Ok(taken.failure_reason())
+        Ok(result.failure_reason())
     }
 
     async fn clean_up_object(&mut self, index: u32, step: &Step) -> Result<StepResult> {
@@ -143,7 +143,7 @@ impl Attempt<'_> {
                 StepResult::Conflict(_) if Instant::now() < give_up => {
                     self.lease.pause(backoff.next()).await?
                 }
-                taken => return Ok(taken),
+                result => return Ok(result),
             }
         }
     }
@@ -157,7 +157,7 @@ impl Attempt<'_> {
         let since = self.record(Phase::Stop, index).map_or_else(Timestamp::now, |record| record.intended_at);
         let until = since + SignedDuration::from_secs(within_s.into());
         let mut backoff = backoff();
-        let taken = loop {
+        let result = loop {
             self.lease.ensure_active()?;
             let is_over = Timestamp::now() >= until;
             match live::look(&self.cluster, conditions, is_over).await {
@@ -171,7 +171,7 @@ impl Attempt<'_> {
                 }
             }
         };
-        self.store_result(Phase::Stop, index, &taken, StepOutcome::default()).await?;
-        Ok(taken)
+        self.store_result(Phase::Stop, index, &result, StepOutcome::default()).await?;
+        Ok(result)
     }
 }

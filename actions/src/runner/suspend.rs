@@ -72,8 +72,8 @@ impl Attempt<'_> {
     /// The run has no worker while it waits.
     pub async fn verified(&self) -> Result<Exit> {
         let done = Ok(Exit::Ended(self.succeeded().await));
-        let (Some(seconds), Some(changed_at), None) =
-            (self.plan().blast.reverted_in_s, self.last_change(), self.plan().fault())
+        let (Some(seconds), Some(changed_at), false) =
+            (self.plan().blast.reverted_in_s, self.last_change(), self.plan().is_drill())
         else {
             return done;
         };

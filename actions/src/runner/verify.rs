@@ -58,7 +58,7 @@ impl Attempt<'_> {
         let (mut shown, mut shown_at) = ((String::new(), until), began);
         let (mut warnings, mut ask_at) = (Vec::new(), PODS_EVERY);
         // Temporary changes and drills do not wait, because their undo must begin on time (G6).
-        let may_wait = !self.is_undoing && !self.is_temporary() && self.plan().fault().is_none();
+        let may_wait = !self.is_undoing && !self.is_temporary() && !self.plan().is_drill();
         let mut give_up: Option<Instant> = None;
         loop {
             self.lease.ensure_active()?;
@@ -169,12 +169,23 @@ impl Attempt<'_> {
                 Some((_, Ok(seen))) => {
                     watched.has_lost_job |=
                         matches!(condition, Condition::JobComplete { .. }) && seen.is_none();
-                    let written = self.written(object, Timestamp::now());
-                    match (condition, seen, condition::look(condition, seen.as_ref(), written.as_ref())) {
+                    let writes = self.last_writes(object, Timestamp::now());
+                    match (condition, seen, condition::look(condition, seen.as_ref(), writes.as_ref())) {
                         (Condition::RolloutComplete { .. }, Some(workload), ConditionState::Waiting(why))
                             if is_due =>
                         {
                             Box::pin(self.unblock(object, workload, why, elapsed)).await
+                        }
+                        (Condition::RolloutComplete { .. }, Some(workload), ConditionState::Holds) => {
+                            match Box::pin(self.check_partition(object, workload)).await {
+                                Ok(found) => found,
+                                Err(error) => {
+                                    watched.has_no_answer |= is_transient(&error);
+                                    ConditionState::Inconclusive(format!(
+                                        "its pods cannot be listed: {error}"
+                                    ))
+                                }
+                            }
                         }
                         (_, _, found) => found,
                     }

@@ -25,7 +25,7 @@ impl Attempt<'_> {
             return Box::pin(self.outside(Phase::Act, index, step)).await;
         }
         let since = self.record(Phase::Act, index).map_or_else(Timestamp::now, |record| record.intended_at);
-        let (taken, note) = match step {
+        let (result, note) = match step {
             Step::Wait { conditions, within_s } => {
                 let until = since + SignedDuration::from_secs((*within_s).into());
                 (Box::pin(self.wait(index, conditions, since, until)).await?, None)
@@ -40,26 +40,26 @@ impl Attempt<'_> {
                     .iter()
                     .cloned()
                     .partition(|node| is_left_out(&plan.steps, &plan.flow, &self.records, index, node));
-                let taken = match self.cluster_as_requester() {
+                let result = match self.cluster_as_requester() {
                     Ok(cluster) => self.drain(&cluster, &nodes, until).await?,
                     Err(error) => StepResult::Failed(error.to_string()),
                 };
                 let names: Vec<&str> = left_out.iter().map(|node| node.name.as_str()).collect();
                 let note = format!("did not drain {}, because an earlier step failed", names.join(", "));
-                (taken, (!names.is_empty()).then_some(note))
+                (result, (!names.is_empty()).then_some(note))
             }
             Step::Unblock { .. } | Step::NoUndo | Step::OnStop { .. } => (StepResult::Done, None),
             _ => (StepResult::Failed("this version of Petrel cannot execute this step".into()), None),
         };
         // If somebody ends a temporary change early, the step has not failed.
         let is_in_effect = self.plan().temporary_until(&self.records).is_some();
-        let taken = match taken {
+        let result = match result {
             StepResult::Cancelled(_) if is_in_effect => StepResult::Done,
-            taken => taken,
+            result => result,
         };
         let done = StepOutcome { why: note, ..StepOutcome::default() };
-        self.store_result(Phase::Act, index, &taken, done).await?;
-        Ok(taken)
+        self.store_result(Phase::Act, index, &result, done).await?;
+        Ok(result)
     }
 
     /// Waits until the conditions hold or fail.

@@ -131,6 +131,8 @@ mod tests {
                 "passwords:\n  ann: hunter2\n  db:\n    token:\n      value: b\n    bob: |\n      a",
                 "passwords:\n  ann: (hidden)\n  db:\n    token:\n      value: (hidden)\n    bob: |\n      (hidden)",
             ),
+            ("secretEnv:\n  FOO: hunter2\nport: 80", "secretEnv:\n  FOO: (hidden)\nport: 80"),
+            ("credentials: {aws: hunter2}", "credentials: {aws: (hidden)}"),
             ("tokens:\n- name: ci\n  value: hunter2", "tokens:\n- name: ci\n  value: (hidden)"),
             ("kind: Secret\ndata:\n  name: aHVudGVyMg==", "kind: Secret\ndata:\n  name: (hidden)"),
             ("tokens:\n- x; curl example.org | sh", "tokens:\n- (hidden); curl example.org | sh"),
@@ -169,6 +171,7 @@ mod tests {
         for text in [
             "imagePullSecrets:\n- name: registry\nkind: Pod",
             "secret:\n  secretName: db\n  items:\n  - key: a\n    path: b",
+            "credentials:\n  source: Secret\n  secretRef:\n    name: aws\n    key: a",
             "kind: ConfigMap\ndata:\n  level: info",
             "serviceAccountToken:\n  audience: api\n  path: token",
             "this is no token:\n  see the manual",

@@ -95,9 +95,13 @@ static TOKENS: LazyLock<Regex> = LazyLock::new(|| {
 
 /// Matches text that a credential follows, such as `Bearer ` or the start of a Slack webhook's URL.
 static LEADS: LazyLock<Regex> = LazyLock::new(|| {
-    regex(
-        r"(?-u)\b(?:(?i:bearer|basic)[ \t]+|hooks\.slack\.com/[a-z]{1,20}/|discord(?:app)?\.com/api/webhooks/)",
-    )
+    let leads = [
+        r"(?i:bearer|basic)[ \t]+",
+        // Webhooks of Slack, Discord, Teams and Telegram.
+        r"hooks\.slack\.com/[a-z]{1,20}/|discord(?:app)?\.com/api/webhooks/",
+        r"IncomingWebhook/|api\.telegram\.org/(?:file/)?bot[0-9]+:",
+    ];
+    regex(&format!(r"(?-u)\b(?:{})", leads.join("|")))
 });
 
 /// Matches passwords that follow a space.

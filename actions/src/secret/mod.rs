@@ -6,7 +6,6 @@
 //! This module finds a secret only by its name or by a known format.
 
 mod code;
-mod escaped;
 mod fields;
 mod form;
 mod named;
@@ -46,6 +45,9 @@ const DESCRIBES: [&str; 18] = [
     "ref",
     "algorithm",
 ];
+
+/// Fields below `credentials` that only say how to sign in.
+const SETTINGS: [&str; 8] = ["source", "provider", "kind", "method", "mode", "region", "user", "username"];
 
 /// Words that mean a secret at the end of a name: `SIM_PIN`, but not `cpu-pin-policy`.
 const LAST: [&str; 13] = [
@@ -122,12 +124,20 @@ pub(crate) fn is_secret_below(above: &str, field: &str) -> bool {
     let (outer, inner) = (in_words(above), in_words(field));
     let [outer, inner] =
         [&outer, &inner].map(|words| words.split_whitespace().next_back().unwrap_or_default());
-    let is_map = ["passwords", "secrets", "tokens", "keys", "cookies"].iter().any(|end| outer.ends_with(end));
+    let is_map = ["passwords", "secrets", "tokens", "keys", "cookies"].iter().any(|end| outer.ends_with(end))
+        || mixes_references(above) && !SETTINGS.iter().any(|setting| field.eq_ignore_ascii_case(setting));
     is_map && inner != "key" && !DESCRIBES.contains(&inner)
         || outer == "data"
         || matches!(field, "data" | "stringData")
         // In a manifest with `kind: Secret`, only `data` is secret.
         || field == "value" && above != "kind"
+}
+
+/// Returns true if a field with this secret name can contain both secrets and references to
+/// Secrets, as `credentials` and `secretEnv` do.
+pub(crate) fn mixes_references(name: &str) -> bool {
+    let words = in_words(name);
+    matches!(words.split_whitespace().next_back(), Some("credentials" | "creds" | "env" | "envs" | "vars"))
 }
 
 /// Returns true if the last word makes a name secret, as in `vault-token`, but not `token-service`.

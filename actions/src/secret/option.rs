@@ -18,12 +18,17 @@ const OPTIONS: [(&str, &str); 9] = [
     ("curl", "-u"),
 ];
 
+/// Programs whose subcommand `login` takes a password after `-p`.
+const WITH_LOGIN: [&str; 8] = ["docker", "podman", "buildah", "skopeo", "nerdctl", "helm", "oc", "az"];
+
 /// Parses a command word by word.
 #[derive(Default)]
 pub struct CommandParser {
     program: Option<(&'static str, &'static str)>,
     /// True if the last word was the option, so the next word is the password.
     is_next: bool,
+    /// True if the command has named a program of [`WITH_LOGIN`].
+    has_login: bool,
 }
 
 impl CommandParser {
@@ -34,7 +39,9 @@ impl CommandParser {
         }
         let follows = std::mem::take(&mut self.is_next);
         let name = word.rsplit('/').next().unwrap_or_default();
-        let program = OPTIONS.into_iter().find(|(program, _)| name.starts_with(program));
+        self.has_login |= WITH_LOGIN.contains(&name);
+        let login = (self.has_login && word == "login").then_some(("login", "-p"));
+        let program = OPTIONS.into_iter().find(|(program, _)| name.starts_with(program)).or(login);
         if !follows && program.is_some() {
             self.program = program;
             return None;
@@ -95,6 +102,8 @@ mod tests {
             ("mysql -p shop", "mysql -p shop"),
             ("mysqladmin ping -p$MYSQL_ROOT_PASSWORD", "mysqladmin ping -p$MYSQL_ROOT_PASSWORD"),
             ("mysql -e x | grep -private", "mysql -e x | grep -private"),
+            ("docker login -u ann -p hunter2 r.io", "docker login -u ann -p (hidden) r.io"),
+            ("docker login r.io && docker run -p 80:80 a", "docker login r.io && docker run -p 80:80 a"),
             ("mkdir -p data", "mkdir -p data"),
             ("mysql is gone, redis-cli -a hunter2", "mysql is gone, redis-cli -a (hidden)"),
         ] {

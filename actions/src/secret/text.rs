@@ -2,7 +2,8 @@
 //! The run time is linear in the length of the text, even for malicious input.
 
 use super::fields::{SecretFields, column};
-use super::{HIDDEN, code, escaped, form, is_no_secret, named, option};
+use super::{HIDDEN, code, form, is_no_secret, named, option};
+use patrol::escaped;
 use std::ops::Range;
 
 /// Replaces each secret by [`HIDDEN`].
@@ -33,7 +34,7 @@ pub(crate) fn replace(
 /// Returns the positions of all secrets, in order and without overlaps.
 pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
     let mut found = search(text);
-    if let Some(plain) = escaped::without_colours(text) {
+    if let Some(plain) = escaped::decode_colours(text) {
         // End each secret at its last byte, so that the colour after it stays.
         let original =
             |secret: Range<usize>| plain.positions[secret.start]..plain.positions[secret.end - 1] + 1;
@@ -271,6 +272,14 @@ mod tests {
                 "https://hooks.slack.com/services/(hidden)",
             ),
             (
+                "https://a.webhook.office.com/webhookb2/1-2@3-4/IncomingWebhook/0123456789abcdef/5-6",
+                "https://a.webhook.office.com/webhookb2/1-2@3-4/IncomingWebhook/(hidden)",
+            ),
+            (
+                "https://api.telegram.org/bot123456:AAH0123456789abcdef/sendMessage?chat_id=1",
+                "https://api.telegram.org/bot123456:(hidden)?chat_id=1",
+            ),
+            (
                 "-----BEGIN RSA PRIVATE KEY-----\nMIIE\nabc=\n-----END RSA PRIVATE KEY-----\nnext",
                 "-----BEGIN RSA PRIVATE KEY-----(hidden)-----END RSA PRIVATE KEY-----\nnext",
             ),
@@ -317,6 +326,10 @@ mod tests {
         for (place, secret) in [
             ("ERR \x1b[36mpassword\x1b[0m={} user=ann", "hunter2"),
             ("\x1b[1;36mtoken\x1b[m: {}\x1b[0m", "größe"),
+            ("DB_\x1b[01;31m\x1b[KPASSWORD\x1b[m\x1b[K={}", "hunter2"),
+            ("\x1b[1mpassword\x1b(B\x1b[m={}", "hunter2"),
+            ("#033[36mpassword#033[0m={}", "hunter2"),
+            (r"\e[36mpassword\e[0m={}", "hunter2"),
             ("got \x1b[32m{}\x1b[0m", "ghp_0123456789abcdef0123"),
             (r#"{"msg":"login \u001b[36mpassword\u001b[0m={}"}"#, "hunter2"),
         ] {

@@ -15,7 +15,7 @@ async fn a_vote_that_would_exceed_a_cap_is_not_counted_and_can_be_repeated() {
     let first = env.request(ask("console:joe", "restart", "cart", json!({}))).await;
     env.request(ask("console:joe", "restart", "mail", json!({}))).await;
     let full = env.click(&request, "console:bob", Verdict::Approve).await;
-    assert!(matches!(&full, Err(Refusal::Policy { reason }) if reason.contains("two at once")), "{full:?}");
+    assert!(matches!(&full, Err(Refusal::CapReached { cap, .. }) if cap.contains("two at once")), "{full:?}");
     assert_eq!(env.stored(request.id).await.state, RequestState::Awaiting);
     // When a request ends, the cap allows another one.
     env.cancel(first.id, "console:joe", None).await.unwrap();

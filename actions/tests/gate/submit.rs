@@ -262,7 +262,7 @@ async fn a_request_without_a_plan_returns_the_reason_and_is_logged() {
     );
     let no_action = nothing(ask("console:joe", "restrat", "checkout", json!({}))).await;
     assert!(
-        matches!(&no_action, Submitted::Refused(Refusal::Policy { reason }) if reason.contains("'restart'")),
+        matches!(&no_action, Submitted::Refused(Refusal::Invalid { reason }) if reason.contains("'restart'")),
         "{no_action:?}"
     );
     let same = nothing(ask("console:joe", "scale", "checkout", json!({ "replicas": 3 }))).await;

@@ -221,13 +221,13 @@ fn before_planning_only_requests_are_refused_that_no_plan_could_save() {
         decide = "allow"
         "#,
     );
-    let early = |case: Case| {
+    let refusing_rule = |case: Case| {
         case.refused_with_every_plan(&policy).map(|explained| match explained.decision {
             Decision::Refuse { rule, .. } => rule,
             other => panic!("{other:?}"),
         })
     };
-    let system = |mut case: Case| {
+    let in_kube_system = |mut case: Case| {
         case.ask.target.namespace = Some("kube-system".to_string());
         case
     };
@@ -237,19 +237,19 @@ fn before_planning_only_requests_are_refused_that_no_plan_could_save() {
     let busy = Activity { person_last_hour: 5, ..Activity::default() };
     for (case, expected) in [
         (Case::new("console:ann", "restart"), None),
-        (system(Case::new("console:ann", "restart")), Some("nobody in kube-system")),
+        (in_kube_system(Case::new("console:ann", "restart")), Some("nobody in kube-system")),
         (Case::new("console:ann", "scale"), Some("default")),
         (Case::new("console:eve", "scale"), Some("default")),
         (Case::new("console:eve", "scale").why("sale"), None),
         (dry_run, None),
-        (system(Case::new("console:eve", "scale").why("sale")), None),
+        (in_kube_system(Case::new("console:eve", "scale").why("sale")), None),
         (Case::new("console:ann", "restart").at(noon), Some("freeze noon")),
         (Case::new("console:eve", "scale").why("sale").at(noon), None),
         (Case::new("console:ann", "restart").activity(busy), Some("cap few")),
         (Case::new("console:ann", "restart").break_glass(), Some("break-glass")),
     ] {
         let line = format!("{:?} {}", case.actor, case.ask.line);
-        assert_eq!(early(case).as_deref(), expected, "{line}");
+        assert_eq!(refusing_rule(case).as_deref(), expected, "{line}");
     }
 }
 
@@ -285,7 +285,7 @@ fn break_glass_requests_and_other_requests_have_separate_rules() {
 
 #[test]
 fn caps_count_by_person_action_and_cluster_in_an_hour_and_at_once() {
-    let one = |field: &str| {
+    let activity_with_two = |field: &str| {
         let mut activity = Activity::default();
         let count = match field {
             "person hour" => &mut activity.person_last_hour,
@@ -309,7 +309,7 @@ fn caps_count_by_person_action_and_cluster_in_an_hour_and_at_once() {
                 let expected =
                     if field == format!("{each} {span}") { "refuse by cap c" } else { "allow by all" };
                 assert_eq!(
-                    Case::new("console:ann", "restart").activity(one(field)).short(&policy),
+                    Case::new("console:ann", "restart").activity(activity_with_two(field)).short(&policy),
                     expected,
                     "{each} {key} {field}"
                 );

@@ -183,6 +183,26 @@ async fn the_logs_of_a_workload_name_the_chosen_pod() {
 }
 
 #[tokio::test]
+async fn logs_since_a_time_omit_older_lines() {
+    let environment = Environment::shop().await;
+    let ago = |hours: i64| (jiff::Timestamp::now() - jiff::SignedDuration::from_hours(hours)).to_string();
+    let state = json!({"terminated": {"startedAt": ago(2), "finishedAt": ago(1), "exitCode": 0}});
+    // Without a scheduler, the pod gets no kubelet that would overwrite its status.
+    environment.practice.apply(json!({
+        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "report", "namespace": "shop"},
+        "spec": {"schedulerName": "none", "containers": [{"name": "app", "image": "report:1"}]},
+    }));
+    let pod = ledger::ObjectRef::new("v1", "Pod", Some("shop"), "report");
+    let status = json!({"status": {"containerStatuses": [{"name": "app", "state": state}]}});
+    environment.cluster.patch_subresource(&pod, "status", ledger::PatchKind::Merge, &status).await.unwrap();
+    let none = environment.ask("logs pod/report --since=5m", Some("shop")).await.unwrap();
+    assert_eq!(none.text.as_deref(), Some("the container has written nothing in this time"));
+    let some = environment.ask("logs pod/report --since 90m --tail 3", Some("shop")).await.unwrap();
+    assert_eq!(some.text.as_deref(), Some("this time has more lines than `--tail 3` shows"));
+    assert_eq!(some.code.unwrap().lines().count(), 3);
+}
+
+#[tokio::test]
 async fn events_are_newest_last_and_about_the_object_and_its_pods() {
     let environment = Environment::shop().await;
     let event = |name: &str, at: &str, kind: &str, about: &str| {

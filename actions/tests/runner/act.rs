@@ -185,6 +185,42 @@ async fn a_rollback_returns_to_a_release_from_the_time_of_a_temporary_change_wit
 }
 
 #[tokio::test]
+async fn a_temporary_change_of_lists_is_undone_also_if_the_cluster_stored_other_values() {
+    let env = Environment::new("runner_temporary_lists").await;
+    let app = json!({"name": "app", "image": "shop/app:1", "env": [{"name": "A", "value": "1"}]});
+    let mut released = app.clone();
+    released["env"] = json!([{"name": "A", "value": "1"}, {"name": "B", "value": "2"}]);
+    for containers in [json!([app]), json!([released, {"name": "proxy", "image": "shop/proxy:1"}])] {
+        let mut object = deployment("checkout", 1, "shop/app:1");
+        object["spec"]["template"]["spec"]["containers"] = containers;
+        env.practice.apply(object);
+        env.practice.settled().await;
+    }
+    let pod =
+        || env.get("Deployment", "checkout").expect("the Deployment")["spec"]["template"]["spec"].take();
+    let before = pod();
+    let _runner = env.runner("w1").await;
+    let undone_after_restart = async |temporary: ledger::RequestId| {
+        super::steps::paused(&env, temporary).await;
+        assert_ne!(pod(), before);
+        env.ends(env.ask("restart deploy/checkout").await, RequestState::Succeeded).await;
+        env.cancel(temporary).await;
+        env.ends(temporary, RequestState::Succeeded).await;
+        assert_eq!(pod(), before);
+    };
+    undone_after_restart(env.ask("rollback deploy/checkout --to 1 --for 1h").await).await;
+
+    // The practice cluster ignores the order, so it stores other values than the patch contains.
+    let reorder = |plan: &mut ledger::Plan| {
+        let ledger::Step::Patch { body, .. } = &mut plan.steps[0] else { panic!("not a patch") };
+        body["spec"]["template"]["spec"]["$setElementOrder/containers"] =
+            json!([{"name": "proxy"}, {"name": "app"}]);
+    };
+    let line = "set-image deploy/checkout app=shop/app:debug --for 1h";
+    undone_after_restart(env.ask_with(line, reorder).await).await;
+}
+
+#[tokio::test]
 async fn a_temporary_change_that_partly_remains_ends_as_unknown() {
     let env = Environment::new("runner_partly_remains").await;
     env.deployment("checkout", 1).await;
@@ -195,6 +231,28 @@ async fn a_temporary_change_that_partly_remains_ends_as_unknown() {
     env.cancel(temporary).await;
     let note = env.ends(temporary, RequestState::Unknown).await;
     assert!(note.contains("Not undone: somebody has changed some of the temporary values"), "{note}");
+}
+
+#[tokio::test]
+async fn the_end_of_a_temporary_change_keeps_a_label_that_somebody_has_overwritten() {
+    let env = Environment::new("runner_temporary_label").await;
+    env.deployment("checkout", 1).await;
+    let _runner = env.runner("w1").await;
+    let label = |plan: &mut ledger::Plan| {
+        for (step, value) in [(&mut plan.steps[0], json!("ours")), (&mut plan.undo[0], json!(null))] {
+            let ledger::Step::Patch { body, .. } = step else { panic!("not a patch") };
+            *body = json!({"metadata": {"labels": {"debug": value}}});
+        }
+    };
+    let temporary = env.ask_with("set-image deploy/checkout app=shop/app:debug --for 1h", label).await;
+    super::steps::paused(&env, temporary).await;
+    let checkout = || env.get("Deployment", "checkout").expect("the Deployment");
+    let mut changed = checkout();
+    changed["metadata"]["labels"]["debug"] = json!("theirs");
+    env.practice.apply(changed);
+    env.cancel(temporary).await;
+    env.ends(temporary, RequestState::Failed).await;
+    assert_eq!(checkout()["metadata"]["labels"]["debug"], "theirs");
 }
 
 #[tokio::test]

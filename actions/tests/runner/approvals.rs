@@ -5,7 +5,8 @@ use super::steps::{all_replicas, answer, approve, ask, asked, environment, repli
 use actions::gate::Ballot;
 use jiff::Timestamp;
 use ledger::{
-    Asks, Decided, Flow, Refusal, RequestId, RequestState, Run, RunChoice, RunQuestion, Verdict, placeholder,
+    Decided, Flow, QuestionKind, Refusal, RequestId, RequestState, Run, RunChoice, RunQuestion, Verdict,
+    placeholder,
 };
 use serde_json::{Value, json};
 
@@ -16,7 +17,10 @@ async fn only_others_in_the_right_group_approve_the_rest() {
     let id = ask(&env, vec![approve, scale("cart", 3)], Flow::default()).await;
     let _runner = env.runner("w1").await;
     let question = asked(&env, id).await;
-    assert!(matches!(&question.asks, Asks::Approval { show, .. } if *show == json!(4)), "{question:?}");
+    assert!(
+        matches!(&question.asks, QuestionKind::Approval { show, .. } if *show == json!(4)),
+        "{question:?}"
+    );
     assert_eq!(
         answer(&env, id, "ann", RunChoice::Approve, None).await,
         Decided::Refused(Refusal::OwnRequest)
@@ -51,7 +55,7 @@ async fn after_a_denial_nobody_can_ask_others_and_the_changes_can_be_undone() {
         let view = env.view(id).await;
         view.run.as_ref().and_then(Run::asks).filter(|asked| **asked != question).cloned()
     });
-    assert_eq!(denied.await.asks, Asks::Denied { why: "denied by bob: not now".into() });
+    assert_eq!(denied.await.asks, QuestionKind::Denied { why: "denied by bob: not now".into() });
     for choice in [RunChoice::Retry, RunChoice::Skip] {
         let outcome = answer(&env, id, "ann", choice, Some("please")).await;
         assert!(matches!(outcome, Decided::Refused(_)), "{outcome:?}");

@@ -3,7 +3,7 @@
 
 use super::environment::Environment;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{APPROVAL_LASTS_S, Claim, Phase, Plan, Request, RequestState, Shown};
+use ledger::{APPROVAL_LASTS_S, Claim, MaskedPlanWithDigest, Phase, Plan, Request, RequestState};
 use serde_json::json;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ async fn claimed_with(env: &Environment, ago: SignedDuration, tweak: impl FnOnce
     let Request { id, ask, plan, digest, decision, policy, .. } =
         env.planned("scale deploy/checkout 4", tweak).await;
     let asked = Timestamp::now() - ago - SignedDuration::from_secs(APPROVAL_LASTS_S);
-    env.submit(&Request::new(id, ask, Shown { plan, digest }, decision, policy, asked)).await;
+    env.submit(&Request::new(id, ask, MaskedPlanWithDigest { plan, digest }, decision, policy, asked)).await;
     let soon = asked + SignedDuration::from_secs(1);
     env.ledger.claim_runs("dead", Duration::ZERO, 1, soon).await.expect("claims").pop().expect("a claim")
 }

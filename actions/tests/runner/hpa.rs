@@ -110,7 +110,7 @@ async fn a_proposal_changes_the_autoscaler_once_and_can_be_undone() {
         "{labels:?}"
     );
     assert!(
-        facts.iter().any(|(label, value)| label == "Forecast" && value.starts_with("MAPE ")),
+        facts.iter().any(|(label, value)| label == "Forecast" && value.contains("was off by")),
         "{facts:?}"
     );
 

@@ -19,7 +19,7 @@ use actions::{
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use ledger::{
-    Asks, Flow, Formula, FormulaOperation::*, RequestId, RequestState, RunChoice, Step, StepState,
+    Flow, Formula, FormulaOperation::*, QuestionKind, RequestId, RequestState, RunChoice, Step, StepState,
     placeholder,
 };
 use serde_json::{Value, json};
@@ -118,7 +118,7 @@ async fn a_call_whose_body_has_no_value_fails_at_once() {
     let id = steps::ask(&env, vec![call], Flow::default()).await;
     let _runner = env.runner("w1").await;
     let asked = asked(&env, id).await;
-    assert!(matches!(&asked.asks, Asks::Failure { why } if why.contains("missing")), "{asked:?}");
+    assert!(matches!(&asked.asks, QuestionKind::Failure { why } if why.contains("missing")), "{asked:?}");
 }
 
 /// The first worker crashes while it waits for the answer.
@@ -263,7 +263,7 @@ async fn people_decide_about_a_setting_that_the_service_does_not_show() {
         let name = format!("outside_hidden_{}", choice.as_str());
         let (env, id, stand_in, _runner) = changed_setting(&name, |_, _| (405, json!({}))).await;
         let asks = asked(&env, id).await.asks;
-        assert!(matches!(&asks, Asks::Overwrite { why } if why.contains("405")), "{asks:?}");
+        assert!(matches!(&asks, QuestionKind::Overwrite { why } if why.contains("405")), "{asks:?}");
         answer(&env, id, "ann", choice, Some("nobody else uses it")).await;
         let (ended, note) = env.end(id).await;
         assert_eq!((ended, count(&stand_in, "PUT")), (state, changes), "{note}");

@@ -146,7 +146,7 @@ impl Helm {
     }
 
     /// Replaces the first revision of the release `web` by that of the release `other`.
-    fn forge(&self) {
+    fn forge_history(&self) {
         let [mut web, mut other] = ["web", "other"].map(|release| {
             let name = format!("sh.helm.release.v1.{release}.v1");
             self.env.practice.get("v1", "Secret", Some(NAMESPACE), &name).expect("a revision")
@@ -392,7 +392,7 @@ async fn a_rollback_whose_manifests_somebody_has_replaced_needs_another_approval
     helm.succeeds(&format!("helm-install other {level}")).await;
     runner.stop().await;
     let id = helm.env.ask("helm-rollback web --to 1").await;
-    helm.forge();
+    helm.forge_history();
     let _runner = helm.env.runner("w2").await;
     helm.env.end(id).await;
     assert_eq!(helm.env.view(id).await.request.revision, 2, "people see the new plan");
@@ -409,7 +409,7 @@ async fn people_are_asked_again_if_a_forged_history_makes_an_upgrade_delete_more
     helm.succeeds(&format!("helm-install other {level}")).await;
     runner.stop().await;
     let id = helm.env.ask(&format!("helm-upgrade web {chart} --set replicas=2")).await;
-    helm.forge();
+    helm.forge_history();
     let _runner = helm.env.runner("w2").await;
     helm.env.end(id).await;
     let request = helm.env.view(id).await.request;

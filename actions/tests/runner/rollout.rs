@@ -32,6 +32,23 @@ async fn a_pod_that_cannot_start_is_replaced_after_a_rollback_and_an_undo() {
     assert_eq!(pods(&env).await[0]["spec"]["containers"][0]["image"], "shop/db:1");
 }
 
+#[tokio::test]
+async fn a_temporary_change_that_stays_in_a_pod_with_updates_on_delete_ends_as_unknown() {
+    let env = Environment::new("runner_on_delete").await;
+    let mut db = set("StatefulSet", "shop/db:1");
+    db["spec"]["updateStrategy"] = json!({"type": "OnDelete"});
+    env.practice.apply(db);
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("set-image sts/db app=shop/db:debug --for 1h").await;
+    super::steps::paused(&env, id).await;
+    env.practice.delete("v1", "Pod", Some(NAMESPACE), "db-0");
+    env.practice.settled().await;
+    env.cancel(id).await;
+    let note = env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("keep the change until somebody deletes them"), "{note}");
+}
+
 /// Restarts a DaemonSet with this `rollingUpdate` and these tolerations while a node is down.
 async fn restarts_without_a_node(name: &str, rolling: Value, tolerations: Value) {
     let env = Environment::new(name).await;

@@ -3,9 +3,10 @@
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    APPROVAL_LASTS_S, Asks, Condition, Counted, Decided, EntryFilter, Flow, Formula, FormulaOperation, Item,
-    ObjectRef, PatchKind, Phase, Plan, PolledConditions, Read, Refusal, Request, RequestId, RequestState,
-    RequestView, Run, RunChoice, RunQuestion, RunWait, Shown, Step, StepState, UndoWhen, placeholder,
+    APPROVAL_LASTS_S, Condition, Counted, Decided, EntryFilter, Flow, Formula, FormulaOperation, Item,
+    MaskedPlanWithDigest, ObjectRef, PatchKind, Phase, Plan, PolledConditions, QuestionKind, Read, Refusal,
+    Request, RequestId, RequestState, RequestView, Run, RunChoice, RunQuestion, RunWait, Step, StepState,
+    UndoWhen, placeholder,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -37,7 +38,7 @@ pub fn approve(groups: &[&str], show: impl Into<Value>) -> Step {
     Step::Approve { groups, show: show.into(), within_s: 3600 }
 }
 
-fn has(name: &str, wanted: i64) -> Option<Formula> {
+fn has_replicas(name: &str, wanted: i64) -> Option<Formula> {
     let wanted = Box::new(Formula::Value(wanted.into()));
     Some(Formula::Operation(Box::new(replicas(name)), FormulaOperation::Equal, wanted))
 }
@@ -95,7 +96,7 @@ pub fn all_replicas(env: &Environment) -> [i64; 3] {
 #[tokio::test]
 async fn a_wait_for_zero_says_how_much_is_done_since_it_began() {
     let env = environment("steps_falling").await;
-    let id = ask(&env, vec![wait(has("cart", 0), 3600)], Flow::default()).await;
+    let id = ask(&env, vec![wait(has_replicas("cart", 0), 3600)], Flow::default()).await;
     let _runner = env.runner("w1").await;
     paused(&env, id).await;
     env.practice.apply(deployment("cart", 1, "shop/app:1"));
@@ -109,7 +110,7 @@ async fn a_wait_for_zero_says_how_much_is_done_since_it_began() {
 #[tokio::test]
 async fn a_waiting_run_has_no_worker_and_no_place_below_a_cap_but_keeps_its_target() {
     let env = environment("steps_wait").await;
-    let id = ask(&env, vec![wait(has("cart", 3), 3600), scale("stock", 3)], Flow::default()).await;
+    let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600), scale("stock", 3)], Flow::default()).await;
     let runner = env.runner("w1").await;
     let view = paused(&env, id).await;
     let progress = view.run.unwrap().progress.unwrap();
@@ -187,7 +188,7 @@ async fn a_run_that_begins_with_a_wait_makes_no_first_change_after_its_approval_
     let Request { id, ask, plan, digest, decision, policy, .. } =
         env.planned(SCALE, |plan| plan.steps.insert(0, wait(None, 1))).await;
     let asked = Timestamp::now() - SignedDuration::from_secs(APPROVAL_LASTS_S + 60);
-    env.submit(&Request::new(id, ask, Shown { plan, digest }, decision, policy, asked)).await;
+    env.submit(&Request::new(id, ask, MaskedPlanWithDigest { plan, digest }, decision, policy, asked)).await;
     record(&env, 0, asked + SignedDuration::from_secs(1)).await;
     let _runner = env.runner("w1").await;
     let (state, note) = env.end(id).await;
@@ -215,7 +216,7 @@ async fn people_repeat_or_skip_a_failed_step() {
     let id = ask(&env, vec![scale("cart", -1), scale("stock", 3)], Flow::default()).await;
     let _runner = env.runner("w1").await;
     let first = asked(&env, id).await;
-    assert!(matches!(&first.asks, Asks::Failure { why } if why.contains("invalid")), "{first:?}");
+    assert!(matches!(&first.asks, QuestionKind::Failure { why } if why.contains("invalid")), "{first:?}");
     assert!(matches!(answer(&env, id, "bob", RunChoice::Retry, None).await, Decided::Accepted(_)));
     let second = eventually("another question", || async {
         let view = env.view(id).await;
@@ -277,7 +278,7 @@ async fn nothing_before_a_point_of_no_return_is_undone() {
 #[tokio::test]
 async fn a_waiting_run_can_be_cancelled() {
     let env = environment("steps_cancel").await;
-    let id = ask(&env, vec![wait(has("cart", 3), 3600)], Flow::default()).await;
+    let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600)], Flow::default()).await;
     let _runner = env.runner("w1").await;
     paused(&env, id).await;
     env.cancel(id).await;
@@ -295,10 +296,10 @@ async fn runs_that_wait_for_a_silent_cluster_do_not_delay_others() {
     let config = json!({
         "name": "silent", "server": format!("http://{}", silent.local_addr().unwrap()), "timeout_s": 1000,
     });
-    let stuck = ask(&env, vec![wait(has("cart", 3), 3600)], Flow::default()).await;
+    let stuck = ask(&env, vec![wait(has_replicas("cart", 3), 3600)], Flow::default()).await;
     let now = Timestamp::now();
     let claim = env.ledger.claim_runs("w0", Duration::from_secs(9), 9, now).await.unwrap().remove(0);
-    let conditions = vec![Condition::Live { until: has("cart", 3), fails: None, show: None }];
+    let conditions = vec![Condition::Live { until: has_replicas("cart", 3), fails: None, show: None }];
     let watch = PolledConditions { cluster: "silent".into(), person: claim.request.ask.person, conditions };
     let until = RunWait::new("the cart has grown", now, now + SignedDuration::from_hours(1));
     let until = RunWait { watch: Some(watch), due_at: now, ..until };
@@ -307,8 +308,9 @@ async fn runs_that_wait_for_a_silent_cluster_do_not_delay_others() {
     let mut parts = env.parts();
     parts.configs.push(serde_json::from_value(config).unwrap());
     let _runner = parts.runner("w1", Duration::from_secs(1)).await;
-    let other =
-        env.ask_with("scale deploy/stock 3", |plan| plan.steps.push(wait(has("cart", 3), 3600))).await;
+    let other = env
+        .ask_with("scale deploy/stock 3", |plan| plan.steps.push(wait(has_replicas("cart", 3), 3600)))
+        .await;
     paused(&env, other).await;
     env.practice.apply(deployment("cart", 3, "shop/app:1"));
     env.ends(other, RequestState::Succeeded).await;
@@ -342,7 +344,7 @@ async fn a_temporary_change_of_a_deleted_deployment_does_not_stay() {
     let env = environment("steps_temporary_deleted").await;
     let _runner = env.runner("w1").await;
     let flow = Flow { undo: UndoWhen::Always, ..Flow::default() };
-    let id = ask(&env, vec![wait(has("cart", 3), 3600), wait(None, 3600)], flow).await;
+    let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600), wait(None, 3600)], flow).await;
     paused(&env, id).await;
     assert!(env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "checkout"));
     env.cancel(id).await;
@@ -438,7 +440,7 @@ async fn a_step_of_a_failed_item_does_not_run_after_its_worker_died_while_skippi
 #[tokio::test]
 async fn a_waiting_run_leaves_its_target_to_a_break_glass_request_until_a_person_continues_it() {
     let env = environment("steps_aside").await;
-    let id = ask(&env, vec![wait(has("cart", 3), 3600), scale("stock", 3)], Flow::default()).await;
+    let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600), scale("stock", 3)], Flow::default()).await;
     let _runner = env.runner("w1").await;
     paused(&env, id).await;
     let mut urgent = env.planned("restart deploy/checkout", |_| {}).await;
@@ -447,7 +449,7 @@ async fn a_waiting_run_leaves_its_target_to_a_break_glass_request_until_a_person
     assert_eq!(env.end(urgent.id).await.0, RequestState::Succeeded);
 
     env.practice.apply(deployment("cart", 3, "shop/app:1"));
-    assert_eq!(asked(&env, id).await.asks, Asks::Paused { by: urgent.id });
+    assert_eq!(asked(&env, id).await.asks, QuestionKind::Paused { by: urgent.id });
     assert_eq!(env.ledger.due_runs().await.unwrap(), [], "only a person wakes it");
     answer(&env, id, "ann", RunChoice::Retry, None).await;
     env.ends(id, RequestState::Succeeded).await;
@@ -460,9 +462,9 @@ async fn a_run_that_somebody_stops_ends_what_it_has_begun() {
     let stop = |when, steps| Step::OnStop { when, steps };
     let steps = vec![
         scale("cart", 3),
-        stop(has("stock", 9), vec![scale("stock", 0)]),
-        stop(has("cart", 3), vec![scale("cart", 1), wait(has("cart", 1), 60)]),
-        wait(has("stock", 5), 3600),
+        stop(has_replicas("stock", 9), vec![scale("stock", 0)]),
+        stop(has_replicas("cart", 3), vec![scale("cart", 1), wait(has_replicas("cart", 1), 60)]),
+        wait(has_replicas("stock", 5), 3600),
         // The run ends before this step.
         stop(None, vec![scale("checkout", 0)]),
     ];
@@ -489,9 +491,16 @@ async fn a_run_that_dies_after_each_write_makes_each_change_once() {
     let approve = approve(&[], Value::Null);
     let note = json!({"metadata": {"annotations": {"example.org/ended": "early"}}});
     let note = Step::Patch { object: object("cart"), kind: PatchKind::Merge, body: note };
-    let stop = Step::OnStop { when: has("cart", 3), steps: vec![wait(has("stock", 2), 60), note] };
-    let steps =
-        vec![wait(has("stock", 2), 60), scale("cart", 3), wait(None, 1), stop, approve, scale("stock", -1)];
+    let stop =
+        Step::OnStop { when: has_replicas("cart", 3), steps: vec![wait(has_replicas("stock", 2), 60), note] };
+    let steps = vec![
+        wait(has_replicas("stock", 2), 60),
+        scale("cart", 3),
+        wait(None, 1),
+        stop,
+        approve,
+        scale("stock", -1),
+    ];
     let id = ask(&env, steps, Flow::default()).await;
     let (mut written, mut deaths) = (0, 0);
     loop {
@@ -499,7 +508,9 @@ async fn a_run_that_dies_after_each_write_makes_each_change_once() {
         let view = ledger::testing::as_soon_as("another write", || async {
             let view = env.view(id).await;
             match view.run.as_ref().and_then(Run::asks).map(|asked| &asked.asks) {
-                Some(Asks::Approval { .. }) => drop(answer(&env, id, "bob", RunChoice::Approve, None).await),
+                Some(QuestionKind::Approval { .. }) => {
+                    drop(answer(&env, id, "bob", RunChoice::Approve, None).await)
+                }
                 Some(_) => drop(answer(&env, id, "bob", RunChoice::Undo, None).await),
                 None => {}
             }

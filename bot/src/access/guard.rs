@@ -4,7 +4,7 @@
 use actions::catalogue;
 use actions::policy::{Access, CLUSTERS, Scope};
 use heal::incident::Group;
-use ledger::{Asks, Decision, ObjectRef, Person, Request, RequestView, Target};
+use ledger::{Decision, ObjectRef, Person, QuestionKind, Request, RequestView, Target};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -85,7 +85,7 @@ impl Guard {
     /// Like [`Guard::request`], but also admits the groups that the run asks for approval now.
     pub fn view(view: &RequestView) -> Guard {
         let mut guard = Guard::request(&view.request);
-        if let Some(Asks::Approval { quorum, .. }) = view.asks().map(|asked| &asked.asks) {
+        if let Some(QuestionKind::Approval { quorum, .. }) = view.asks().map(|asked| &asked.asks) {
             guard.approvers.extend(quorum.groups.iter().cloned());
         }
         guard
@@ -100,9 +100,7 @@ impl Guard {
 
     /// Guards an incident's alerts, events, metrics and log lines.
     pub fn incident(group: &Group) -> Guard {
-        let access = incident(group);
-        let log = Some(Access { query: "logs".into(), ..access.clone() });
-        Guard { log, ..access.into() }
+        Guard { log: Some(incident_log(group)), ..incident(group).into() }
     }
 
     /// Guards a list: a reader needs the permissions of every item.
@@ -115,6 +113,21 @@ impl Guard {
         all.needs.sort();
         all.needs.dedup();
         all
+    }
+
+    /// Adds a permission that readers need for a part of the card. The log and the fix can store
+    /// only one permission each, so a second one applies to the whole card.
+    pub fn require(&mut self, part: GuardedPart, access: Access) {
+        let is_stored = |only: &mut Option<Access>| *only.get_or_insert_with(|| access.clone()) == access;
+        let all = match part {
+            GuardedPart::Log if is_stored(&mut self.log) => return,
+            GuardedPart::Fix if is_stored(&mut self.fix) => return,
+            GuardedPart::Log | GuardedPart::Fix => &mut self.needs,
+            GuardedPart::Past => &mut self.past,
+        };
+        all.push(access);
+        all.sort();
+        all.dedup();
     }
 
     /// Returns the extra permissions, each with the part of the card that needs it.
@@ -166,9 +179,22 @@ pub fn incident(group: &Group) -> Access {
     Access::events(group.cluster().unwrap_or_default(), scope)
 }
 
+/// The permission to read the log lines of an incident.
+pub fn incident_log(group: &Group) -> Access {
+    Access { query: "logs".into(), ..incident(group) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_second_permission_for_the_fix_guards_the_whole_card() {
+        let mut guard = Guard::default();
+        guard.require(GuardedPart::Fix, requests("prod"));
+        guard.require(GuardedPart::Fix, requests("stage"));
+        assert_eq!((guard.fix, guard.needs), (Some(requests("prod")), vec![requests("stage")]));
+    }
 
     #[test]
     fn a_list_needs_the_permissions_of_each_item() {

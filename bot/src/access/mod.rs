@@ -408,7 +408,7 @@ pub fn only_for_you(card: Card) -> Card {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cards::{Code, FIX, LOG_OF, PAST, Tone};
+    use crate::cards::{Code, Tone};
 
     #[test]
     fn a_page_collects_visible_rows_from_several_batches() {
@@ -437,14 +437,14 @@ mod tests {
             |query: &str| Access { query: query.into(), cluster: "prod".into(), scope: Scope::Cluster };
         let (log, fix, past) = (Some(access("logs")), Some(access("describe")), vec![access("events")]);
         let guard = Guard { log, fix, past, ..Guard::default() };
-        let [fix, reason] = FIX;
+        let (log, fix, reason) = ("Log of", "Fix", "Why fixes stopped");
         let fields =
-            [LOG_OF, fix, reason, "Reason", "Severity"].map(|label| (label.to_string(), "x".to_string()));
+            [log, fix, reason, "Reason", "Severity"].map(|label| (label.to_string(), "x".to_string()));
         let code = Some(Code { language: "text".into(), text: "a line".into() });
         let buttons = vec![Button { part: Some(GuardedPart::Past), ..Button::new("any", "Show", "plain") }];
         let card = Card { guard, code, buttons, fields: fields.to_vec(), ..Card::titled(Tone::Bad, "Sick") };
         for (allowed, shown, has_code) in [
-            ("logs", vec![LOG_OF, "Severity"], true),
+            ("logs", vec![log, "Severity"], true),
             ("describe", vec![fix, reason, "Reason", "Severity"], false),
             ("", vec!["Severity"], false),
         ] {
@@ -459,7 +459,7 @@ mod tests {
     fn a_direct_message_names_an_earlier_request_only_to_the_requester() {
         let mut request = ledger::testing::request("checkout", ledger::testing::needs(2));
         request.ask.place = Some(Place("slack:T1:DANN".into()));
-        let fields = vec![(PAST[3].to_string(), "x".to_string())];
+        let fields = vec![("Earlier request".to_string(), "x".to_string())];
         let card = Card { fields, ..Card::titled(Tone::Waiting, "Scale") };
         for (place, count) in [("slack:T1:DANN", 1), ("slack:T1:C1", 1), ("slack:T1:DBOB", 0)] {
             let shown = request_card_in(&Place(place.into()), &request, card.clone());

@@ -6,7 +6,9 @@ use crate::app::App;
 use actions::policy::{IncidentAction, Who};
 use heal::incident::{Handling, Incident, Silence};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Asks, Decision, IncidentFilter, LedgerError, Quorum, Request, RequestState, RequestView};
+use ledger::{
+    Decision, IncidentFilter, LedgerError, QuestionKind, Quorum, Request, RequestState, RequestView,
+};
 
 /// Requesters see their unapproved request in the list this long before it expires.
 const SOON: SignedDuration = SignedDuration::from_mins(10);
@@ -75,7 +77,7 @@ impl App {
         let mut needs = Needs::default();
         for (incident, handling) in self.incidents_for(who, filter, now).await? {
             // Checking the rules for an incident leaves a note, or a reason why no rule acts.
-            let rules_were_checked = handling.note.is_some() || handling.rests.is_some();
+            let rules_were_checked = handling.note.is_some() || handling.stop_reason.is_some();
             let needs_person = rules_were_checked && is_unattended(&incident, &handling, &silences, now);
             if needs_person && may_take(&incident) {
                 needs.incidents.push(incident);
@@ -107,7 +109,7 @@ pub fn wanted_votes(view: &RequestView, now: Timestamp) -> Option<&Quorum> {
         (Decision::Needs { quorum, .. }, _) if request.state == RequestState::Awaiting => {
             request.expires_at.is_none_or(|at| at > now).then_some(quorum)
         }
-        (_, Some(Asks::Approval { quorum, .. })) if !quorum.groups.is_empty() => Some(quorum),
+        (_, Some(QuestionKind::Approval { quorum, .. })) if !quorum.groups.is_empty() => Some(quorum),
         _ => None,
     }
 }

@@ -1,10 +1,12 @@
 //! A platform-neutral chat message. Parts of every text come from people and clusters, so each
 //! interface must escape all of it. The only markup is backticks around commands and names (see
 //! [`pieces`]). Interfaces format them as code only in [`Card::text`], [`Card::footer`] and the
-//! labels of buttons. Remove the backticks of foreign text before you put it there (G12).
+//! labels of buttons. Text from people or clusters must have no backticks in these places, or its
+//! author could make it look like a command that Petrel suggests (G12).
 
 use super::visible;
 use crate::access::guard::{Guard, GuardedPart};
+use actions::policy::Access;
 use serde::{Deserialize, Serialize};
 use std::iter;
 
@@ -129,7 +131,7 @@ pub struct Button {
     pub part: Option<GuardedPart>,
 }
 
-/// What a button without a command or a link does.
+/// The action that a click triggers if the button has neither a command nor a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ButtonAction {
     Approve,
@@ -202,7 +204,8 @@ pub struct Card {
     pub cluster: Option<ClusterBadge>,
     /// A few sentences. Line breaks separate paragraphs.
     pub text: Option<String>,
-    /// Labels and values, most important first.
+    /// Labels and values, most important first. Add a field that needs an extra permission with
+    /// [`Card::insert_guarded`].
     pub fields: Vec<(String, String)>,
     pub table: Option<Table>,
     pub code: Option<Code>,
@@ -261,16 +264,30 @@ impl Card {
         }
     }
 
-    /// Removes the fields, buttons and log lines that need an extra permission. Finds fields by
-    /// their labels, so keep the old label here after a rename: stored cards still use it.
+    /// Inserts a field that readers see only if they have all permissions in `needs`.
+    pub fn insert_guarded(&mut self, index: usize, field: GuardedField, text: String, needs: Vec<Access>) {
+        self.fields.insert(index, (field.label().into(), text));
+        for access in needs {
+            self.guard.require(field.part(), access);
+        }
+    }
+
+    /// Returns the label and the value of a guarded field.
+    pub fn field(&self, field: GuardedField) -> Option<&(String, String)> {
+        self.fields.iter().find(|(label, _)| label == field.label())
+    }
+
+    /// Adds a paragraph before the card's text.
+    pub fn prepend_text(&mut self, paragraph: String) {
+        self.text = Some(match self.text.take() {
+            Some(text) => format!("{paragraph}\n{text}"),
+            None => paragraph,
+        });
+    }
+
+    /// Removes the fields, buttons and log lines that need an extra permission.
     pub fn without(mut self, part: GuardedPart) -> Card {
-        let fix = [FIX[0], FIX[1], "Reason"];
-        let labels: &[&str] = match part {
-            GuardedPart::Log => &[LOG_OF],
-            GuardedPart::Fix => &fix,
-            GuardedPart::Past => &PAST,
-        };
-        self.fields.retain(|(label, _)| !labels.contains(&label.as_str()));
+        self.fields.retain(|(label, _)| GuardedField::of(label).is_none_or(|field| field.part() != part));
         self.buttons.retain(|button| button.part != Some(part));
         if part == GuardedPart::Log {
             self.code = None;
@@ -289,18 +306,21 @@ impl Card {
 
     /// Returns how many of the card's first fields a reader needs to decide what to do.
     pub fn points(&self) -> usize {
-        let is_point = |label: &str| POINTS.contains(&label) || PAST.contains(&label) || label == FIX[1];
+        let is_point = |label: &str| {
+            POINTS.contains(&label) || GuardedField::of(label).is_some_and(GuardedField::is_point)
+        };
         self.fields.iter().take_while(|(label, _)| is_point(label)).count()
     }
 
-    /// Returns the fields without [`LOG_OF`]. Interfaces draw that field directly above the log.
+    /// Returns the fields without [`Card::log_field`]. Interfaces draw that field directly above
+    /// the log.
     pub fn fields_without_log(&self) -> Vec<(String, String)> {
-        self.fields.iter().filter(|(label, _)| label != LOG_OF).cloned().collect()
+        self.fields.iter().filter(|(label, _)| label != GuardedField::LogOf.label()).cloned().collect()
     }
 
     /// Returns the field that names the pod of the log.
     pub fn log_field(&self) -> Option<&(String, String)> {
-        self.fields.iter().find(|(label, _)| label == LOG_OF)
+        self.field(GuardedField::LogOf)
     }
 
     /// Returns the incident as chats show it. Chats cannot fold details, so they show only the most
@@ -320,16 +340,69 @@ impl Card {
     }
 }
 
+pub const IMPACT: &str = "Impact";
+pub const WARNING: &str = "Warning";
 /// Labels of the fields that approvers need for their decision.
-pub const POINTS: [&str; 8] =
-    ["Impact", "Warning", "Starts", "Why", "Requested by", "Error budget", "On call now", "Can approve"];
-/// Labels of the fields about the past: changes before an incident, changes since its start, fixes
-/// that helped before, and an earlier request that still waits.
-pub const PAST: [&str; 4] = ["Changed shortly before", "Changed since", "Helped before", "Earlier request"];
-/// Label of the field that names the pod of the shown log lines.
-pub const LOG_OF: &str = "Log of";
-/// Labels of two fields: the requested fix, and the reason why Petrel tries no further fix.
-pub const FIX: [&str; 2] = ["Fix", "Why fixes stopped"];
+const POINTS: [&str; 8] =
+    [IMPACT, WARNING, "Starts", "Why", "Requested by", "Error budget", "On call now", "Can approve"];
+
+/// A field that needs an extra permission. A stored card identifies the field only by its label,
+/// because earlier versions of Petrel read a field as a pair of texts and hide it by its label.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GuardedField {
+    /// The pod of the shown log lines.
+    LogOf,
+    Fix,
+    WhyFixesStopped,
+    ChangedBefore,
+    ChangedSince,
+    HelpedBefore,
+    /// Another request for the same target that waits for approval.
+    EarlierRequest,
+}
+
+impl GuardedField {
+    /// Do not change a label: during an upgrade, the previous version would show the field to
+    /// everybody.
+    fn label(self) -> &'static str {
+        match self {
+            GuardedField::LogOf => "Log of",
+            GuardedField::Fix => "Fix",
+            GuardedField::WhyFixesStopped => "Why fixes stopped",
+            GuardedField::ChangedBefore => "Changed shortly before",
+            GuardedField::ChangedSince => "Changed since",
+            GuardedField::HelpedBefore => "Helped before",
+            GuardedField::EarlierRequest => "Earlier request",
+        }
+    }
+
+    /// Returns the field with this label, or `None` if the field needs no extra permission.
+    fn of(label: &str) -> Option<GuardedField> {
+        use GuardedField::*;
+        // Cards of earlier versions have this label.
+        if label == "Reason" {
+            return Some(WhyFixesStopped);
+        }
+        let all = [LogOf, Fix, WhyFixesStopped, ChangedBefore, ChangedSince, HelpedBefore, EarlierRequest];
+        all.into_iter().find(|field| field.label() == label)
+    }
+
+    fn part(self) -> GuardedPart {
+        match self {
+            GuardedField::LogOf => GuardedPart::Log,
+            GuardedField::Fix | GuardedField::WhyFixesStopped => GuardedPart::Fix,
+            GuardedField::ChangedBefore
+            | GuardedField::ChangedSince
+            | GuardedField::HelpedBefore
+            | GuardedField::EarlierRequest => GuardedPart::Past,
+        }
+    }
+
+    /// Whether a reader needs the field to decide what to do.
+    fn is_point(self) -> bool {
+        !matches!(self, GuardedField::LogOf | GuardedField::Fix)
+    }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Piece<'a> {
@@ -373,7 +446,28 @@ pub fn quoted(text: &str) -> String {
 mod tests {
     use super::*;
     use Piece::{Code, Words};
+    use actions::policy::Scope;
     use proptest::prelude::*;
+
+    #[test]
+    fn a_guarded_field_has_a_stable_label_and_adds_its_permission_to_the_guard() {
+        let access = Access { query: "describe".into(), cluster: "prod".into(), scope: Scope::Cluster };
+        for (field, label, part) in [
+            (GuardedField::LogOf, "Log of", GuardedPart::Log),
+            (GuardedField::Fix, "Fix", GuardedPart::Fix),
+            (GuardedField::WhyFixesStopped, "Why fixes stopped", GuardedPart::Fix),
+            (GuardedField::ChangedBefore, "Changed shortly before", GuardedPart::Past),
+            (GuardedField::ChangedSince, "Changed since", GuardedPart::Past),
+            (GuardedField::HelpedBefore, "Helped before", GuardedPart::Past),
+            (GuardedField::EarlierRequest, "Earlier request", GuardedPart::Past),
+        ] {
+            let mut card = Card::titled(Tone::Bad, "Sick");
+            card.insert_guarded(0, field, "x".into(), vec![access.clone(), access.clone()]);
+            assert_eq!(serde_json::json!(card.fields), serde_json::json!([[label, "x"]]));
+            assert_eq!(card.guard.parts().collect::<Vec<_>>(), [(part, &access)]);
+            assert!(card.without(part).fields.is_empty(), "{label}");
+        }
+    }
 
     #[test]
     fn text_between_two_backticks_is_code() {

@@ -115,8 +115,10 @@ impl Chart<'_> {
         let (low, high) = self.range(&history, far.lower.iter().chain(&far.upper));
         area.fill(&colours.background)?;
         let words = |size: u32| ("sans-serif", size).into_font().color(&colours.text);
+        let has_times = self.series.time_at(first).is_some();
+        let title = if has_times { caption(self.title, self.zone) } else { self.title.to_string() };
         let mut chart = ChartBuilder::on(area)
-            .caption(self.title, words(17))
+            .caption(title, words(17))
             .margin(10)
             .margin_right(44)
             .x_label_area_size(30)
@@ -213,6 +215,11 @@ impl Chart<'_> {
         let days = from.duration_until(to).as_hours() / 24;
         time.to_zoned(self.zone.clone()).strftime(if days <= 2 { "%H:%M" } else { "%b %d %H:%M" }).to_string()
     }
+}
+
+/// Adds the time zone to the title of a chart if it is UTC. Any other zone is the reader's own.
+pub(crate) fn caption(title: &str, zone: &TimeZone) -> String {
+    if *zone == TimeZone::UTC { format!("{title} (times in UTC)") } else { title.to_string() }
 }
 
 /// Returns CSS rules that replace each colour of the light theme with its dark counterpart.
@@ -320,7 +327,7 @@ mod tests {
         let (capacity, proposal) = (Some(180.0), &[(0, 240.0), (12, 200.0)]);
         let chart = Chart { title: "checkout <cpu>", capacity, proposal, ..chart(&series, &answer) };
         let svg = chart.svg(Theme::Dark).unwrap();
-        for words in ["checkout &lt;cpu&gt;", "capacity 180", "proposed 240", "Jan "] {
+        for words in ["checkout &lt;cpu&gt; (times in UTC)", "capacity 180", "proposed 240", "Jan "] {
             assert!(svg.contains(words), "{words} is not in the picture");
         }
         let png = chart.png(Theme::Light).unwrap();

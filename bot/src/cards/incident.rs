@@ -4,7 +4,7 @@ use crate::{
     access::{Guard, GuardedPart, guard},
     app::App,
     cards::{
-        card::{Button, Card, FIX, PAST, Tone},
+        card::{Button, Card, GuardedField, Tone},
         draw, objective, picture, request,
     },
     timeline::{self, TimelineLine, TimelineSubject},
@@ -84,7 +84,7 @@ async fn resolved_by_hand(app: &App, incident: &Incident) -> Result<Option<Reque
 fn show_silence(card: &mut Card, id: IncidentId, silence: &Silence) {
     let until = draw::time(silence.until);
     let note = format!("Silenced by {} until {until}: no fixes, and nobody is called.", silence.by);
-    card.text = Some(card.text.take().map_or(note.clone(), |text| format!("{note}\n{text}")));
+    card.prepend_text(note);
     if let Some(button) = card.buttons.iter_mut().find(|button| button.id == "silence") {
         *button = Button::command("end-silence", "End silence", format!("silence {} --end", id.short()));
     }
@@ -98,7 +98,8 @@ fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: 
     let is_open = incident.end.is_none();
     // Conclude that no rule applies only after a worker has checked the rules and left a note or a
     // reason.
-    let has_no_rule = handling.execution.is_none() && (handling.note.is_some() || handling.rests.is_some());
+    let has_no_rule =
+        handling.execution.is_none() && (handling.note.is_some() || handling.stop_reason.is_some());
     let mut buttons = Vec::new();
     if let Some(TimelineSubject { cluster, namespace: Some(namespace), object: Some((kind, name)) }) =
         &subject
@@ -171,23 +172,24 @@ fn last_fix(helped: &Helped, other: Option<&Target>) -> Button {
 
 /// Returns the card of a running or proposed fix with its incident attached below. After the fix
 /// has ended, returns only the incident's card, which shows the result.
-fn below(mut incident: Card, request: Card) -> Card {
+fn below(incident: Card, request: Card) -> Card {
     // Use `finished`, because the stored state of an expired request can lag behind.
     if request.finished {
         return incident;
     }
-    incident.fields.retain(|field| !FIX.contains(&field.0.as_str()) && !request.fields.contains(field));
+    let mut incident = incident.without(GuardedPart::Fix);
+    incident.fields.retain(|field| !request.fields.contains(field));
     Card { incident: Some(Box::new(incident)), ..request }
 }
 
 /// Adds the history to the top of an incident's card: changes before and since its start, and fixes
-/// that helped in similar incidents. `needs` are the permissions to read this history.
+/// that helped in similar incidents. `needs` are the permissions to read those fixes.
 fn with_past(
     mut card: Card,
     incident: &Incident,
     changes: [&[TimelineLine]; 2],
     helped: &[(Helped, Option<Target>)],
-    needs: Vec<Access>,
+    mut needs: Vec<Access>,
 ) -> Card {
     let line = |change: &TimelineLine| {
         let distance = incident.times.began.duration_since(change.at).as_secs();
@@ -204,17 +206,20 @@ fn with_past(
         let other = other.map(|Target { kind, name, .. }| format!(" for {kind} {name}")).unwrap_or_default();
         format!("{action} ({helped} of {tried} times, most recently{other} at {})", draw::time(last.1))
     };
-    let [before, since] = changes.map(|list| list.iter().map(line).collect::<Vec<_>>().join("\n"));
-    let fixes = helped.iter().map(fix).collect::<Vec<_>>().join("\n");
-    let past = PAST.map(String::from).into_iter().zip([before, since, fixes]);
-    card.fields.splice(0..0, past.filter(|(_, text)| !text.is_empty()));
-    card.guard.past = changes.into_iter().flatten().flat_map(|change| change.guard.needs.clone()).collect();
+    // Insert the last field first.
     if !helped.is_empty() {
-        card.guard.past.push(Access { query: "describe".into(), ..guard::incident(&incident.group) });
+        needs.push(Access { query: "describe".into(), ..guard::incident(&incident.group) });
+        let text = helped.iter().map(fix).collect::<Vec<_>>().join("\n");
+        card.insert_guarded(0, GuardedField::HelpedBefore, text, needs);
     }
-    card.guard.past.extend(needs);
-    card.guard.past.sort();
-    card.guard.past.dedup();
+    let [before, since] = changes;
+    for (field, changes) in [(GuardedField::ChangedSince, since), (GuardedField::ChangedBefore, before)] {
+        if !changes.is_empty() {
+            let text = changes.iter().map(line).collect::<Vec<_>>().join("\n");
+            let needs = changes.iter().flat_map(|change| change.guard.needs.clone()).collect();
+            card.insert_guarded(0, field, text, needs);
+        }
+    }
     card
 }
 

@@ -6,6 +6,7 @@ pub mod chart;
 pub mod draw;
 pub mod incident;
 pub mod inspection;
+mod listed;
 mod objective;
 pub(crate) mod picture;
 pub mod request;
@@ -14,6 +15,7 @@ pub mod visible;
 
 pub use button_token::{ButtonToken, InvalidButtonToken};
 pub use card::{
-    Button, ButtonAction, Card, ClusterBadge, Code, FIX, LOG_OF, PAST, Picture, Piece, StepLine, Table, Tone,
+    Button, ButtonAction, Card, ClusterBadge, Code, GuardedField, Picture, Piece, StepLine, Table, Tone,
     pieces, quoted,
 };
+pub use listed::ListedRequest;

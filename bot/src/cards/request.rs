@@ -4,7 +4,7 @@
 use crate::access::needs::wanted_votes;
 use crate::access::{Guard, GuardedPart};
 use crate::app::App;
-use crate::cards::card::{Button, Card, PAST};
+use crate::cards::card::{Button, Card, GuardedField};
 use crate::cards::{draw, objective, picture, visible::without_markup};
 use actions::policy::Who;
 use jiff::Timestamp;
@@ -27,14 +27,14 @@ pub async fn with_earlier(app: &App, view: &RequestView, now: Timestamp) -> Card
     let mut card = request(app, view, now);
     if view.request.state == RequestState::Awaiting
         && !card.finished
-        && let Err(error) = add_earlier(app, &view.request, &mut card, now).await
+        && let Err(error) = name_earlier(app, &view.request, &mut card, now).await
     {
         tracing::warn!(%error, "could not read the earlier requests for a card");
     }
     card
 }
 
-async fn add_earlier(app: &App, own: &Request, card: &mut Card, now: Timestamp) -> Result<(), LedgerError> {
+async fn name_earlier(app: &App, own: &Request, card: &mut Card, now: Timestamp) -> Result<(), LedgerError> {
     let filter = RequestFilter { before: Some(own.created_at), ..awaiting(&own.plan.target) };
     // The requester's direct messages and the API hide no part of the card, so name only what the
     // requester may read.
@@ -44,10 +44,7 @@ async fn add_earlier(app: &App, own: &Request, card: &mut Card, now: Timestamp) 
     others.retain(|other| is_in_time(other, now) && is_readable(other));
     let Some(other) = others.first() else { return Ok(()) };
     let Some(who) = app.gate.who(&own.ask.actor).await? else { return Ok(()) };
-    card.fields.insert(0, earlier_field(app, other, &who).await?);
-    card.buttons.push(Button { part: Some(GuardedPart::Past), ..earlier_button(other) });
-    card.guard.past = Guard::request(other).needs;
-    Ok(())
+    add_earlier(app, other, &who, card).await
 }
 
 /// Selects the requests for a target that wait for approval. Check them with [`is_in_time`].
@@ -65,9 +62,9 @@ pub fn is_in_time(request: &Request, now: Timestamp) -> bool {
     request.expires_at.is_some_and(|at| at > now)
 }
 
-/// Returns a field that tells `who` that another request was already waiting for approval. The text
-/// uses the past tense, because chats do not update the card when that request ends.
-pub async fn earlier_field(app: &App, other: &Request, who: &Who) -> Result<(String, String), LedgerError> {
+/// Adds a field and a button that tell `who` that another request was already waiting for approval.
+/// The text uses the past tense, because chats do not update the card when that request ends.
+pub async fn add_earlier(app: &App, other: &Request, who: &Who, card: &mut Card) -> Result<(), LedgerError> {
     let by = if other.ask.actor.is_alert() { "Petrel" } else { other.ask.person.0.as_str() };
     let mut text = format!(
         "Request {} by {by} was already waiting for approval: {}.",
@@ -77,12 +74,10 @@ pub async fn earlier_field(app: &App, other: &Request, who: &Who) -> Result<(Str
     if app.gate.may_approve(who, other).await? {
         text = format!("{text} {} can approve that request instead.", who.person);
     }
-    Ok((PAST[3].into(), text))
-}
-
-pub fn earlier_button(other: &Request) -> Button {
-    let link = Some(format!("/requests/{}", other.id));
-    Button { link, ..Button::new("earlier", "Show earlier request", "plain") }
+    card.insert_guarded(0, GuardedField::EarlierRequest, text, Guard::request(other).needs);
+    let (link, part) = (Some(format!("/requests/{}", other.id)), Some(GuardedPart::Past));
+    card.buttons.push(Button { link, part, ..Button::new("earlier", "Show earlier request", "plain") });
+    Ok(())
 }
 
 pub fn request(app: &App, view: &RequestView, now: Timestamp) -> Card {

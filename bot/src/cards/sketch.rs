@@ -1,7 +1,7 @@
 //! Draws a small chart of one metric for the card of an incident: the last hour, the rule's limit,
 //! and the time of detection.
 
-use crate::cards::chart::{Colours, NotDrawn, Theme, adaptive, encode, short, with_font};
+use crate::cards::chart::{Colours, NotDrawn, Theme, adaptive, caption, encode, short, with_font};
 use jiff::{Timestamp, tz::TimeZone};
 use plotters::coord::Shift;
 use plotters::prelude::*;
@@ -66,10 +66,8 @@ impl Sketch {
         let (low, high) = self.range();
         area.fill(&colours.background)?;
         let words = |size: u32| ("sans-serif", size).into_font().color(&colours.text);
-        // Name the time zone only if it is UTC. Any other zone is the reader's own.
-        let zone = if self.zone == TimeZone::UTC { " (times in UTC)" } else { "" };
         let mut chart = ChartBuilder::on(area)
-            .caption(format!("{}{zone}", self.title), words(15))
+            .caption(caption(&self.title, &self.zone), words(15))
             .margin(8)
             .margin_right(16)
             .x_label_area_size(24)

@@ -12,7 +12,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 #[derive(Subcommand)]
 pub enum ClusterCommand {
     /// Create an account for Petrel in another cluster, and register the cluster; no restart is
-    /// needed
+    /// needed. A registered cluster keeps the settings that you leave out
     Add(AddArgs),
     /// Remove a cluster that `petrel cluster add` has registered
     Remove(Remove),
@@ -103,7 +103,10 @@ impl AddArgs {
         let (name, home) = (&self.name, &self.home);
         ensure!(is_name(name), "a cluster's name must have 1 to 40 lower-case letters, digits and dashes");
         home.ensure_free(name).await?;
-        let people = match self.impersonate {
+        let [file, entry_file] = files_of(name);
+        let registered = home.read(&entry_file).await?;
+        let settings = self.settings(&registered).with_context(|| format!("cannot update {entry_file}"))?;
+        let people = match is_on(&settings, "impersonate") {
             true => home.policy().await?.kubernetes_users(),
             false => Vec::new(),
         };
@@ -119,12 +122,11 @@ impl AddArgs {
             println!("kept its existing roles; --replace-roles replaces them with the defaults");
         }
 
-        let mut labels: BTreeMap<&str, &str> = BTreeMap::from([("production", "true")]);
-        labels.extend(self.labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-        let [file, entry_file] = files_of(name);
-        let entry = json!({"cluster": [{
-            "name": name, "kubeconfig": file, "watch": self.watch, "impersonate": self.impersonate, "labels": labels,
-        }]});
+        if !registered.is_empty() {
+            let shown = ["watch", "impersonate", "labels"].map(|key| format!("{key} = {}", settings[key]));
+            println!("kept the settings that you left out; {name} has {}", shown.join(", "));
+        }
+        let entry = BTreeMap::from([("cluster", vec![settings])]);
         let entry = format!("# Written by `petrel cluster add`.\n{}", toml::to_string(&entry)?);
         // Write the credentials first, because Petrel reads the entry as soon as the file exists.
         home.register(name, &[(file, credentials.clone()), (entry_file, entry)]).await?;
@@ -138,6 +140,40 @@ impl AddArgs {
         }
         report_rights(name, &credentials).await
     }
+
+    /// Returns the cluster's `[[cluster]]` table. `registered` is the text of its existing file, or
+    /// empty. Flags only add to that file, so that replacing a token never ends impersonation.
+    fn settings(&self, registered: &str) -> Result<toml::Table> {
+        let registered: toml::Table = registered.parse()?;
+        let earlier = registered.get("cluster").and_then(|all| all.as_array()?.first()?.as_table());
+        let mut settings = earlier.cloned().unwrap_or_default();
+        ensure!(
+            !(self.read_only && is_on(&settings, "impersonate")),
+            "the cluster impersonates people, so it cannot be read-only; run `petrel cluster remove` first"
+        );
+        for (key, is_given) in [("watch", self.watch), ("impersonate", self.impersonate)] {
+            let value = is_given || is_on(&settings, key);
+            settings.insert(key.into(), value.into());
+        }
+        let mut labels = settings.get("labels").and_then(toml::Value::as_table).cloned().unwrap_or_default();
+        labels.entry("production").or_insert_with(|| "true".into());
+        for (name, value) in &self.labels {
+            labels.insert(name.clone(), value.as_str().into());
+        }
+        // The new kubeconfig replaces every earlier way to connect.
+        for key in ["context", "server", "token_file", "ca_file"] {
+            settings.remove(key);
+        }
+        let [credentials, _] = files_of(&self.name);
+        settings.insert("name".into(), self.name.as_str().into());
+        settings.insert("kubeconfig".into(), credentials.into());
+        settings.insert("labels".into(), toml::Value::Table(labels));
+        Ok(settings)
+    }
+}
+
+fn is_on(settings: &toml::Table, key: &str) -> bool {
+    settings.get(key).and_then(toml::Value::as_bool) == Some(true)
 }
 
 impl Remove {
@@ -155,6 +191,10 @@ impl Remove {
             context = self.context.as_deref().unwrap_or("CONTEXT")
         );
         println!("Petrel no longer uses {name}");
+        println!(
+            "warning: Petrel can no longer undo running changes, temporary changes and drills in {name}; \
+             if there are any, undo them by hand"
+        );
         if let (Some(admin), Some(context)) = (admin, &self.context) {
             account::disable(&admin)
                 .await
@@ -219,6 +259,18 @@ impl ConfigLocation {
         let text =
             account::text(&cluster, &self.namespace, &objects_of(&self.release), "policy.toml").await?;
         Ok(Arc::new(Policy::parse("policy.toml", &text)?))
+    }
+
+    /// Returns a file that `register` has written, or an empty text if it does not exist.
+    async fn read(&self, file: &str) -> Result<String> {
+        if let Some(cluster) = self.cluster()? {
+            return Ok(account::secret_text(&cluster, &self.namespace, &self.secret(), file).await?);
+        }
+        let file = self.folder().join(file);
+        match fs::read_to_string(&file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+            text => text.with_context(|| format!("cannot read {}", file.display())),
+        }
     }
 
     async fn register(&self, name: &str, files: &[(String, String)]) -> Result<()> {
@@ -363,6 +415,24 @@ mod tests {
         };
         let why = Remove { name: "us".into(), context: None, home }.run().await.unwrap_err().to_string();
         assert!(why.contains("-n petrel delete --ignore-not-found secret petrel-token\n"), "{why}");
+    }
+
+    #[test]
+    fn adding_a_cluster_again_keeps_the_settings_that_are_not_given() {
+        let settings = |flags: &str| {
+            let registered = "[[cluster]]\nimpersonate = true\ntimeout_s = 30\n\
+                              context = 'old'\nserver = 'https://old'\ntoken_file = 'old'\nca_file = 'old'\n\
+                              labels = {production = 'false', region = 'eu'}";
+            let line = format!("add prod --context prod {flags}");
+            let matches = AddArgs::augment_args(clap::Command::new("add")).get_matches_from(line.split(' '));
+            <AddArgs as clap::FromArgMatches>::from_arg_matches(&matches).unwrap().settings(registered)
+        };
+        let expected = json!({
+            "name": "prod", "kubeconfig": "prod.kubeconfig", "watch": true, "impersonate": true,
+            "timeout_s": 30, "labels": {"production": "false", "region": "us"},
+        });
+        assert_eq!(json!(settings("--watch --label region=us").unwrap()), expected);
+        assert!(settings("--read-only").unwrap_err().to_string().contains("cannot be read-only"));
     }
 
     #[test]

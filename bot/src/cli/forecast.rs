@@ -7,7 +7,7 @@ use super::output::print;
 use crate::cards::chart::{Chart, Theme};
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use forecast::{Forecast, Options, Refusal, Series, forecast};
+use forecast::{Forecast, ForecastRefusal, Options, Series, forecast};
 use indicatif::{ProgressBar, ProgressStyle};
 use std::fmt::Write as _;
 use std::fs::File;
@@ -69,7 +69,7 @@ fn picture(text: &str) -> Result<PathBuf, String> {
 struct SeriesResult {
     name: String,
     series: Series,
-    answer: Result<Forecast, Refusal>,
+    answer: Result<Forecast, ForecastRefusal>,
 }
 
 impl ForecastArgs {
@@ -95,7 +95,7 @@ impl ForecastArgs {
         for SeriesResult { name, answer, .. } in &outcomes {
             match answer {
                 Ok(_) => {}
-                Err(refusal @ Refusal::TooRandom { .. }) => {
+                Err(refusal @ ForecastRefusal::TooRandom { .. }) => {
                     eprintln!("{name}: {refusal} (the forecast was written anyway)")
                 }
                 Err(refusal) => {
@@ -151,7 +151,7 @@ impl SeriesResult {
     fn forecast(&self) -> Option<&Forecast> {
         match &self.answer {
             Ok(answer) => Some(answer),
-            Err(Refusal::TooRandom { forecast, .. }) => Some(forecast),
+            Err(ForecastRefusal::TooRandom { forecast, .. }) => Some(forecast),
             Err(_) => None,
         }
     }
@@ -180,7 +180,7 @@ fn forecast_all(all: Vec<(String, Series)>, options: &Options) -> Vec<SeriesResu
         bar.set_style(style);
     }
     let next = AtomicUsize::new(0);
-    let answers: Mutex<Vec<Option<Result<Forecast, Refusal>>>> =
+    let answers: Mutex<Vec<Option<Result<Forecast, ForecastRefusal>>>> =
         Mutex::new(all.iter().map(|_| None).collect());
     let workers = std::thread::available_parallelism().map_or(1, usize::from).min(all.len().max(1));
     std::thread::scope(|scope| {

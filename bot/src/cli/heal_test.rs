@@ -17,7 +17,7 @@ use anyhow::{Context, Result, bail};
 use axum::{Json, Router, extract::Query};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Asks, Formula, ObjectRef, PatchKind, RequestId, RequestState, RequestView, Run, RunChoice,
+    Actor, Formula, ObjectRef, PatchKind, QuestionKind, RequestId, RequestState, RequestView, Run, RunChoice,
     StepRecord, StepState,
 };
 use serde::Deserialize;
@@ -209,15 +209,15 @@ impl Simulation {
             }
             let now = Timestamp::now();
             match view.run.as_ref().and_then(Run::asks).map(|asked| &asked.asks) {
-                Some(Asks::Approval { .. }) => {
+                Some(QuestionKind::Approval { .. }) => {
                     let approver: Actor = APPROVER.parse()?;
                     self.app.gate.answer(id, &approver, RunChoice::Approve, None, None, now).await?;
                 }
-                Some(Asks::Overwrite { .. }) => {
+                Some(QuestionKind::Overwrite { .. }) => {
                     self.app.gate.answer(id, tester, RunChoice::Undo, None, None, now).await?;
                 }
                 // Cancel the run, because nobody can decide about the failed step.
-                Some(Asks::Failure { .. }) if request.cancel.is_none() => {
+                Some(QuestionKind::Failure { .. }) if request.cancel.is_none() => {
                     self.app.gate.cancel(id, tester, None, now).await?;
                 }
                 _ => {}

@@ -24,7 +24,9 @@ use actions::{
 };
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use ledger::{Actor, Ask, LedgerError, Place, Request, RequestId, RequestOrigin, RunChoice, Target, Verdict};
+use ledger::{
+    Actor, Ask, LedgerError, Place, Refusal, Request, RequestId, RequestOrigin, RunChoice, Target, Verdict,
+};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use tracing::{Instrument, debug_span};
@@ -55,23 +57,23 @@ pub fn answer_line<'a>(
     })
 }
 
-/// Plans a dry run without a room, so that no room shows its card. `text` is the command that
-/// `parsed` comes from.
+/// Plans a dry run without a room, so that no room shows its card. `command` is the parsed
+/// form of `text`.
 pub fn preview<'a>(
     app: &'a App,
     actor: &'a Actor,
-    parsed: AskLine,
+    command: AskLine,
     text: &'a str,
     now: Timestamp,
 ) -> BoxFuture<'a, Result<Reply, LedgerError>> {
     Box::pin(async move {
-        let (line, file) = attached(text);
-        let Some(who) = app.gate.admit(actor, None, line, now).await? else {
+        let (typed, file) = attached(text);
+        let Some(who) = app.gate.admit(actor, None, typed, now).await? else {
             return Ok(Reply::Refused(app.gate.stranger(actor)));
         };
-        let (id, action) = (RequestId::new(), parsed.action);
+        let (id, action) = (RequestId::new(), command.action);
         let caller = Caller { actor: actor.clone(), who, place: None, key: format!("{actor}:{id}"), now };
-        let reply = submit_change(app, id, &caller, parsed, line, file.is_some()).await?;
+        let reply = submit_change(app, id, &caller, command, typed, file.is_some()).await?;
         trace::begin(id, action, actor.kind(), now);
         Ok(reply)
     })
@@ -101,96 +103,96 @@ async fn answer(
     let corrected = code.map(|code| format!("people link {code}"));
     let text = corrected.as_deref().unwrap_or(text);
     // Log and store the command without its attached file, which only the parser needs.
-    let (line, file) = attached(text);
-    let Some(who) = app.gate.admit(actor, place, line, now).await? else {
+    let (typed, file) = attached(text);
+    let Some(who) = app.gate.admit(actor, place, typed, now).await? else {
         return Ok(Reply::Refused(app.gate.stranger(actor)));
     };
     let caller = Caller { actor: actor.clone(), who, place: place.cloned(), key: key.to_string(), now };
     let clusters = app.clusters_for(&caller.who, now);
     let context = context(app, place, &clusters);
-    let parsed = match debug_span!("parse").in_scope(|| parse(text, &context)) {
-        Ok(parsed) => parsed,
+    let command = match debug_span!("parse").in_scope(|| parse(text, &context)) {
+        Ok(command) => command,
         // Do not offer the corrected command as a button, because a button cannot send the file.
         Err(card) if file.is_some() => return Ok(Reply::PrivateError(card)),
         Err(card) => {
-            if let Some(text) = waiting::with_ids(app, &caller, line).await? {
+            if let Some(text) = waiting::with_ids(app, &caller, typed).await? {
                 return Ok(Reply::private_error(Card { text: Some(text), ..*card }));
             }
-            let card = locate(app, &caller.who, line, *card, &context, now).await;
+            let card = locate(app, &caller.who, typed, *card, &context, now).await;
             return Ok(Reply::private_error(with_reasons(app, &caller, card)));
         }
     };
     if let Some(room) = place.and_then(|place| app.config.room(place))
-        && let Some(refused) = not_here(room, &parsed)
+        && let Some(refused) = not_here(room, &command)
     {
         return Ok(Reply::private(refused));
     }
-    match parsed {
-        ParsedCommand::Ask(parsed) => submit_change(app, id, &caller, parsed, line, file.is_some()).await,
-        ParsedCommand::Query(parsed) => {
-            let mut reply = query(app, &caller, parsed).await?;
-            if let (Reply::Public(card), Some(note)) = (&mut reply, ignored(line)) {
-                card.text = Some(card.text.take().map_or(note.clone(), |text| format!("{note}\n{text}")));
+    match command {
+        ParsedCommand::Ask(command) => submit_change(app, id, &caller, command, typed, file.is_some()).await,
+        ParsedCommand::Query(command) => {
+            let mut reply = query(app, &caller, command).await?;
+            if let (Reply::Public(card), Some(note)) = (&mut reply, ignored(typed)) {
+                card.prepend_text(note);
             }
             Ok(reply)
         }
-        ParsedCommand::Own(line) => run_built_in(app, &caller, line).await,
+        ParsedCommand::Own(command) => run_built_in(app, &caller, command).await,
     }
 }
 
-async fn run_built_in(app: &App, caller: &Caller, line: OwnLine) -> Result<Reply, LedgerError> {
+async fn run_built_in(app: &App, caller: &Caller, command: OwnLine) -> Result<Reply, LedgerError> {
     let started = Instant::now();
-    let reply = match dispatch(app, caller, &line).await {
+    let reply = match dispatch(app, caller, &command).await {
         Ok(reply) | Err(Stop::Reply(reply)) => reply,
         Err(Stop::Ledger(error)) => return Err(error),
     };
-    if line.command.reads() {
-        record(app, caller, "query.answered", &hide_typed(&line.canonical), started).await?;
+    if command.kind.reads() {
+        record(app, caller, "query.answered", &hide_typed(&command.canonical), started).await?;
     }
     Ok(reply)
 }
 
-async fn dispatch(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    match line.command {
+async fn dispatch(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    match command.kind {
         OwnCommand::Clusters => clusters::list(app, caller).await,
-        OwnCommand::Find => find::find(app, caller, line).await,
-        OwnCommand::Owner => find::owner(app, caller, line).await,
-        OwnCommand::Volumes => volumes::list(app, caller, line).await,
-        OwnCommand::Cost => cost::show(app, caller, line).await,
-        OwnCommand::Requests => requests::list(app, caller, line).await,
-        OwnCommand::Request => requests::show(app, caller, line).await,
-        OwnCommand::History => requests::history(app, caller, line).await,
-        OwnCommand::Inspect => inspect::inspect(app, caller, line).await,
-        OwnCommand::InspectAccept => inspect::accept_finding(app, caller, line).await,
-        OwnCommand::Timeline => timeline::show(app, caller, line).await,
-        OwnCommand::Calendar => calendar::show(app, caller, line).await,
-        OwnCommand::Versions => versions::show(app, caller, line).await,
-        OwnCommand::Drift => drift::list(app, caller, line).await,
-        OwnCommand::DriftAccept => drift::typed_accept(app, caller, line).await,
-        OwnCommand::Objectives => objectives::list(app, caller, line).await,
-        OwnCommand::Patterns => patterns::list(app, caller, line).await,
-        OwnCommand::Releases => releases::list(app, caller, line).await,
-        OwnCommand::Release => releases::show(app, caller, line).await,
-        OwnCommand::Approve => decide::typed_vote(app, caller, line, Verdict::Approve).await,
-        OwnCommand::Deny => decide::typed_vote(app, caller, line, Verdict::Deny).await,
-        OwnCommand::Cancel | OwnCommand::HandBack => decide::typed_cancel(app, caller, line).await,
-        OwnCommand::PullRequest => pull_request::typed(app, caller, line).await,
-        OwnCommand::Retry => decide::typed_answer(app, caller, line, RunChoice::Retry).await,
-        OwnCommand::Skip => decide::typed_answer(app, caller, line, RunChoice::Skip).await,
-        OwnCommand::Undo => decide::typed_answer(app, caller, line, RunChoice::Undo).await,
+        OwnCommand::Find => find::find(app, caller, command).await,
+        OwnCommand::Owner => find::owner(app, caller, command).await,
+        OwnCommand::Volumes => volumes::list(app, caller, command).await,
+        OwnCommand::Cost => cost::show(app, caller, command).await,
+        OwnCommand::Requests => requests::list(app, caller, command).await,
+        OwnCommand::Request => requests::show(app, caller, command).await,
+        OwnCommand::History => requests::history(app, caller, command).await,
+        OwnCommand::Inspect => inspect::inspect(app, caller, command).await,
+        OwnCommand::InspectAccept => inspect::accept_finding(app, caller, command).await,
+        OwnCommand::Timeline => timeline::show(app, caller, command).await,
+        OwnCommand::Calendar => calendar::show(app, caller, command).await,
+        OwnCommand::Versions => versions::show(app, caller, command).await,
+        OwnCommand::Drift => drift::list(app, caller, command).await,
+        OwnCommand::DriftAccept => drift::typed_accept(app, caller, command).await,
+        OwnCommand::Objectives => objectives::list(app, caller, command).await,
+        OwnCommand::Patterns => patterns::list(app, caller, command).await,
+        OwnCommand::Releases => releases::list(app, caller, command).await,
+        OwnCommand::Release => releases::show(app, caller, command).await,
+        OwnCommand::Approve => decide::typed_vote(app, caller, command, Verdict::Approve).await,
+        OwnCommand::Deny => decide::typed_vote(app, caller, command, Verdict::Deny).await,
+        OwnCommand::Cancel | OwnCommand::HandBack => decide::typed_cancel(app, caller, command).await,
+        OwnCommand::PullRequest => pull_request::typed(app, caller, command).await,
+        OwnCommand::Retry => decide::typed_answer(app, caller, command, RunChoice::Retry).await,
+        OwnCommand::Skip => decide::typed_answer(app, caller, command, RunChoice::Skip).await,
+        OwnCommand::Undo => decide::typed_answer(app, caller, command, RunChoice::Undo).await,
         OwnCommand::Waiting => waiting::list(app, caller).await,
-        OwnCommand::Incidents => incidents::list(app, caller, line).await,
-        OwnCommand::Incident => incidents::show(app, caller, line).await,
-        OwnCommand::Why => why::investigate(app, caller, line).await,
-        OwnCommand::Take => incidents::take(app, caller, line).await,
-        OwnCommand::Silence => incidents::silence(app, caller, line).await,
-        OwnCommand::Maintenance => calendar::maintenance(app, caller, line).await,
-        OwnCommand::Unblock => incidents::unblock(app, caller, line).await,
-        OwnCommand::Stats => stats::show(app, caller, line).await,
+        OwnCommand::Incidents => incidents::list(app, caller, command).await,
+        OwnCommand::Incident => incidents::show(app, caller, command).await,
+        OwnCommand::Why => why::investigate(app, caller, command).await,
+        OwnCommand::Take => incidents::take(app, caller, command).await,
+        OwnCommand::Silence => incidents::silence(app, caller, command).await,
+        OwnCommand::Maintenance => calendar::maintenance(app, caller, command).await,
+        OwnCommand::Unblock => incidents::unblock(app, caller, command).await,
+        OwnCommand::Stats => stats::show(app, caller, command).await,
         OwnCommand::OnCall => Ok(on_call::show(app, caller.now).await),
         OwnCommand::WhoAmI => Ok(people::whoami(app, caller)),
-        OwnCommand::People => people::people(app, caller, line).await,
-        OwnCommand::Help => Ok(Reply::private(command_help(line.text("command")))),
+        OwnCommand::People => people::people(app, caller, command).await,
+        OwnCommand::Help => Ok(Reply::private(command_help(command.text("command")))),
     }
 }
 
@@ -198,16 +200,16 @@ async fn submit_change(
     app: &App,
     id: RequestId,
     caller: &Caller,
-    line: AskLine,
-    text: &str,
+    command: AskLine,
+    typed: &str,
     has_file: bool,
 ) -> Result<Reply, LedgerError> {
-    let canonical = hide_typed(&line.canonical);
+    let canonical = hide_typed(&command.canonical);
     // Do not suggest a command that has a secret: the suggestion would contain only a placeholder.
-    let has_secret = canonical != line.canonical;
-    let target = line.target.clone();
-    let needs = guard::no_plan(line.action, &target);
-    let ask = match ask_from_person(&app.policy.current(), caller, line, text) {
+    let has_secret = canonical != command.canonical;
+    let target = command.target.clone();
+    let needs = guard::no_plan(command.action, &target);
+    let ask = match ask_from_person(&app.policy.current(), caller, command, typed) {
         Ok(ask) => ask,
         Err(refusal) => return Ok(Reply::Refused(refusal)),
     };
@@ -217,7 +219,7 @@ async fn submit_change(
     let submitted = app.gate.submit(ask.clone(), &RequestOrigin::Command(id), caller.now).await?;
     // The gate has reported a missing `--why` without checking that the target exists. If the
     // target is missing too, report that first.
-    if matches!(&submitted, Submitted::Refused(refusal) if refusal.needs_why())
+    if matches!(submitted, Submitted::Refused(Refusal::NeedsWhy))
         && !has_file
         && !has_secret
         && is_missing(app, &caller.who, &target, caller.now).await
@@ -259,8 +261,8 @@ async fn submit_change(
             Ok(suggested.map_or_else(|| reply(card), Reply::private_error))
         }
         // In a chat, offer a button that asks for the missing reason.
-        Submitted::Refused(refusal) if refusal.needs_why() && caller.place.is_some() && !has_file => {
-            ask_for_reason(app, caller, &ask, &canonical, text).await
+        Submitted::Refused(Refusal::NeedsWhy) if caller.place.is_some() && !has_file => {
+            ask_for_reason(app, caller, &ask, &canonical, typed).await
         }
         Submitted::Refused(refusal) => Ok(Reply::Refused(refusal)),
     }
@@ -292,12 +294,7 @@ async fn ask_for_reason(
     let filter = request::awaiting(&actions::cluster::exact(ask.target.clone()));
     let mut others = app.requests_for(&caller.who, filter, caller.now).await?.rows;
     others.retain(|other| request::is_in_time(other, caller.now));
-    let is_same = |other: &&Request| {
-        let other = &other.ask;
-        (&other.action, &other.parameters, other.not_before, other.break_glass, other.dry_run)
-            == (&ask.action, &ask.parameters, ask.not_before, ask.break_glass, ask.dry_run)
-    };
-    if let Some(same) = others.iter().find(is_same) {
+    if let Some(same) = others.iter().find(|other| other.ask.is_same_change(ask)) {
         return already_requested(app, caller, same).await;
     }
     let mut card = Card {
@@ -306,27 +303,26 @@ async fn ask_for_reason(
         ..Card::titled(Tone::Bad, "Needs a reason")
     };
     if let Some(other) = others.first() {
-        card.fields.push(request::earlier_field(app, other, &caller.who).await?);
-        card.buttons.push(request::earlier_button(other));
+        request::add_earlier(app, other, &caller.who, &mut card).await?;
     }
     Ok(Reply::private_error(card))
 }
 
-/// Returns the card that says why the command `line` has no plan.
-fn no_plan(app: &App, target: &Target, line: &str, why: String) -> Card {
+/// Returns the card that says why the command `canonical` has no plan.
+fn no_plan(app: &App, target: &Target, canonical: &str, why: String) -> Card {
     Card {
         guard: Access::describe(target).into(),
         text: Some("Nothing was changed.".into()),
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
-        footer: Some(line.to_string()),
+        footer: Some(canonical.to_string()),
         ..Card::titled(Tone::Bad, why)
     }
 }
 
-async fn query(app: &App, caller: &Caller, line: QueryLine) -> Result<Reply, LedgerError> {
-    let canonical = hide_typed(&line.canonical);
+async fn query(app: &App, caller: &Caller, command: QueryLine) -> Result<Reply, LedgerError> {
+    let canonical = hide_typed(&command.canonical);
     let started = Instant::now();
-    let access = access_of(&line);
+    let access = access_of(&command);
     if let Err(refusal) = app.may_query(&caller.who, &access, caller.now) {
         record(app, caller, "query.refused", &canonical, started).await?;
         // The query was refused, but the person may be allowed to read the object's own namespace.
@@ -335,12 +331,12 @@ async fn query(app: &App, caller: &Caller, line: QueryLine) -> Result<Reply, Led
         let suggested = suggest_namespace(app, &caller.who, &canonical, &card, caller.now).await;
         return Ok(suggested.map_or(Reply::Refused(refusal), Reply::private_error));
     }
-    let badge = draw::badge(&line.cluster, &app.labels(&line.cluster));
+    let badge = draw::badge(&command.cluster, &app.labels(&command.cluster));
     let mut guard = Guard::from(access.clone());
     let answer = async {
-        let cluster = app.clusters.get(&line.cluster)?;
+        let cluster = app.clusters.get(&command.cluster)?;
         let cluster = identity::cluster_for(&caller.who.person, &app.policy.current(), &cluster)?;
-        line.query.ask(&app.ledger, &cluster, line.namespace.as_deref(), &line.matches).await
+        command.query.ask(&app.ledger, &cluster, command.namespace.as_deref(), &command.matches).await
     };
     let reply = match tokio::time::timeout(QUERY_DEADLINE, answer).await {
         Ok(Ok(mut answer)) => {
@@ -404,12 +400,12 @@ async fn record(
     app: &App,
     caller: &Caller,
     kind: &str,
-    line: &str,
+    canonical: &str,
     started: Instant,
 ) -> Result<(), LedgerError> {
     let took = started.elapsed();
     app.metrics.query(took);
-    let body = json!({ "line": line, "place": caller.place, "duration_ms": u64::try_from(took.as_millis()).unwrap_or(u64::MAX) });
+    let body = json!({ "line": canonical, "place": caller.place, "duration_ms": u64::try_from(took.as_millis()).unwrap_or(u64::MAX) });
     app.ledger.record(kind, caller.actor.as_str(), None, &body, caller.now).await?;
     Ok(())
 }

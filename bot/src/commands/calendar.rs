@@ -9,16 +9,16 @@ use crate::cards::{Card, Table, Tone, draw, visible::without_markup};
 use actions::policy::{Access, IncidentAction, PlannedStart, Scope};
 use heal::incident::{Matcher, Silence};
 use jiff::SignedDuration;
-use ledger::{HealingEntry, Refusal};
+use ledger::HealingEntry;
 use serde_json::json;
 use uuid::Uuid;
 
 /// Maximum number of table rows. The console shows all entries.
 const MAX_ROWS: usize = 40;
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
+pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let mut all = app.calendar_for(&caller.who, caller.now).await?;
-    if let Some(cluster) = line.text(CLUSTER) {
+    if let Some(cluster) = command.text(CLUSTER) {
         all.retain(|one| one.clusters.iter().any(|of| of == cluster));
     }
     let more = all.len().saturating_sub(MAX_ROWS);
@@ -47,8 +47,8 @@ fn entry(caller: &Caller, kind: &'static str, silence: &Silence) -> HealingEntry
 }
 
 /// Announces or ends maintenance of a cluster or namespace. Maintenance silences its alerts.
-pub async fn maintenance(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let text = |name: &str| line.text(name).map(String::from);
+pub async fn maintenance(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let text = |name: &str| command.text(name).map(String::from);
     let (cluster, namespace) = (text(CLUSTER).unwrap_or_default(), text(NAMESPACE));
     let known = app.clusters_for(&caller.who, caller.now).0;
     if !known.contains(&cluster) {
@@ -56,9 +56,7 @@ pub async fn maintenance(app: &App, caller: &Caller, line: &OwnLine) -> CommandR
         return Err(error_reply(title, format!("You can see: {}", known.join(", "))));
     }
     let policy = app.policy.current();
-    if policy.is_machine(&caller.who.person) {
-        return Err(Refusal::Policy { reason: "Only a person can do that.".into() }.into());
-    }
+    policy.require_person(&caller.who.person)?;
     let scope = Scope::of(namespace.as_deref());
     let access = Access::events(&cluster, scope);
     let labels = app.labels(&cluster);
@@ -71,13 +69,13 @@ pub async fn maintenance(app: &App, caller: &Caller, line: &OwnLine) -> CommandR
         ..Card::titled(Tone::Neutral, format!("Maintenance of {place}"))
     };
     let matcher = Matcher { cluster: Some(cluster), namespace, ..Matcher::default() };
-    if line.matches.get_flag("end") {
+    if command.matches.get_flag("end") {
         return end_maintenance(app, caller, &matcher, &place, card).await;
     }
-    let lasts = line.matches.get_one::<SignedDuration>("lasts").copied().unwrap_or_default();
-    let planned = line.matches.get_one::<PlannedStart>(AT).map(|at| policy.planned_start(*at, caller.now));
+    let lasts = command.matches.get_one::<SignedDuration>("lasts").copied().unwrap_or_default();
+    let planned = command.matches.get_one::<PlannedStart>(AT).map(|at| policy.planned_start(*at, caller.now));
     let from = planned.transpose()?.unwrap_or(caller.now);
-    let (why, by) = (line.why().unwrap_or_default(), &caller.who.person.0);
+    let (why, by) = (command.why().unwrap_or_default(), &caller.who.person.0);
     let silence = Silence::new(Uuid::now_v7(), matcher, from, lasts, by, &why)
         .map_err(|refusal| error_reply("Cannot announce this maintenance".into(), refusal.to_string()))?;
     let entry = entry(caller, "maintenance.announced", &silence);

@@ -36,8 +36,8 @@ const KINDS: [&str; 9] = [
     "PersistentVolumeClaim",
 ];
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let (clusters, mut notes, guard) = clusters(app, caller, line.text(CLUSTER)).await?;
+pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let (clusters, mut notes, guard) = clusters(app, caller, command.text(CLUSTER)).await?;
     if clusters.is_empty() {
         let footer = (!notes.is_empty()).then(|| notes.join(" · "));
         return Ok(Reply::public(Card {
@@ -46,7 +46,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
             ..Card::titled(Tone::Neutral, "Petrel has not read any cluster yet")
         }));
     }
-    let namespace = line.text(NAMESPACE);
+    let namespace = command.text(NAMESPACE);
     let filter = InventoryFilter {
         clusters: clusters.clone(),
         kinds: KINDS.map(String::from).to_vec(),
@@ -90,7 +90,7 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
         pods.retain(|pod| pod.namespace.as_deref() == Some(namespace));
     }
     let costs = Costs { pods, disks, nodes, usage, prices: &app.config.prices, now: caller.now };
-    let by = line.text("by").unwrap_or_default();
+    let by = command.text("by").unwrap_or_default();
     let index = objects.iter().map(|one| (key(one, &one.kind, &one.name), one)).collect();
     let guard = Guard::all(needs.into_iter().map(Guard::from).chain([guard]));
     Ok(Reply::public(Card { guard, ..costs.card(by, &index, &notes) }))

@@ -11,29 +11,30 @@ use jiff::Timestamp;
 use ledger::{Actor, Decided, Digest, LedgerError, RequestId, RunChoice, Verdict};
 
 /// Handles `approve <ID>` and `deny <ID>`.
-pub async fn typed_vote(app: &App, caller: &Caller, line: &OwnLine, verdict: Verdict) -> CommandResult {
+pub async fn typed_vote(app: &App, caller: &Caller, command: &OwnLine, verdict: Verdict) -> CommandResult {
     let ballot = Ballot {
-        request: named(app, caller, line).await?,
+        request: named(app, caller, command).await?,
         actor: caller.actor.clone(),
         verdict,
         // Without a digest, the vote applies to the current plan.
         digest: None,
-        reason: line.why(),
-        typed: line.text("typed").map(String::from),
+        reason: command.why(),
+        typed: command.text("typed").map(String::from),
     };
     Ok(vote(app, &ballot, caller.now).await?)
 }
 
 /// Handles `cancel <ID>`.
-pub async fn typed_cancel(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let request = named(app, caller, line).await?;
-    Ok(cancel(app, &caller.actor, request, line.why().as_deref(), caller.now).await?)
+pub async fn typed_cancel(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let request = named(app, caller, command).await?;
+    Ok(cancel(app, &caller.actor, request, command.why().as_deref(), caller.now).await?)
 }
 
 /// Handles `retry <ID>`, `skip <ID>` and `undo <ID>`.
-pub async fn typed_answer(app: &App, caller: &Caller, line: &OwnLine, choice: RunChoice) -> CommandResult {
-    let request = named(app, caller, line).await?;
-    let reply = answer(app, &caller.actor, request, choice, None, line.why().as_deref(), caller.now).await?;
+pub async fn typed_answer(app: &App, caller: &Caller, command: &OwnLine, choice: RunChoice) -> CommandResult {
+    let request = named(app, caller, command).await?;
+    let reply =
+        answer(app, &caller.actor, request, choice, None, command.why().as_deref(), caller.now).await?;
     if choice == RunChoice::Undo
         && matches!(reply, Reply::Refused(_))
         && let Some(view) = app.view_for(&caller.who, request, caller.now).await?

@@ -17,14 +17,14 @@ const MAX_ROWS: usize = 100;
 /// Maximum number of objects with buttons.
 const BUTTONS: usize = 5;
 
-pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let clusters = match line.text(CLUSTER) {
+pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let clusters = match command.text(CLUSTER) {
         Some(cluster) => vec![cluster.into()],
         None => app.clusters_for(&caller.who, caller.now).0,
     };
-    let filter = DriftFilter { clusters, namespace: line.text(NAMESPACE).map(String::from), object: None };
+    let filter = DriftFilter { clusters, namespace: command.text(NAMESPACE).map(String::from), object: None };
     let mut found = readable(app, caller, &filter).await?;
-    let one = line.matches.get_one::<Named>("target");
+    let one = command.matches.get_one::<Named>("target");
     found.retain(|drift| {
         one.is_none_or(|one| (&one.kind, &one.name) == (&drift.newest.kind, &drift.newest.name))
     });
@@ -126,8 +126,8 @@ fn restore(drift: &Drift) -> String {
     )
 }
 
-pub async fn typed_accept(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let target = target(line)?;
+pub async fn typed_accept(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let target = target(command)?;
     let filter = DriftFilter { clusters: vec![target.cluster], namespace: target.namespace, object: None };
     let found = readable(app, caller, &filter).await?;
     let is_it = |drift: &&Drift| (&drift.newest.kind, &drift.newest.name) == (&target.kind, &target.name);
@@ -170,16 +170,15 @@ pub async fn click(
 /// Accepts a difference. This needs the same permission as restoring the approved version.
 async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
     let policy = app.policy.current();
-    if policy.is_machine(&caller.who.person) {
-        return Err(Refusal::Policy { reason: "Only a person can do that.".into() }.into());
-    }
+    policy.require_person(&caller.who.person)?;
     let clusters = app.clusters_for(&caller.who, caller.now);
     let ask = match parse(&restore(drift), &context(app, None, &clusters)) {
         // Clear the command text. Otherwise a refusal would suggest `break-glass restore`, which
         // reverts the difference instead of accepting it.
-        Ok(ParsedCommand::Ask(line)) => {
-            ledger::Ask { line: String::new(), ..ask_without_room(&caller.actor, caller.key.clone(), line) }
-        }
+        Ok(ParsedCommand::Ask(command)) => ledger::Ask {
+            line: String::new(),
+            ..ask_without_room(&caller.actor, caller.key.clone(), command)
+        },
         Ok(_) => return Ok(Reply::private_error(command_help(Some("drift-accept")))),
         Err(card) => return Ok(Reply::PrivateError(card)),
     };

@@ -30,10 +30,10 @@ pub async fn explain(
     let Some(who) = app.gate.who(actor).await? else {
         return one(app.gate.stranger(actor).to_string(), false);
     };
-    let line = match parse(command, context) {
-        Ok(ParsedCommand::Ask(line)) => line,
-        Ok(ParsedCommand::Query(line)) => {
-            return match app.may_query(&who, &access_of(&line), now) {
+    let parsed = match parse(command, context) {
+        Ok(ParsedCommand::Ask(parsed)) => parsed,
+        Ok(ParsedCommand::Query(parsed)) => {
+            return match app.may_query(&who, &access_of(&parsed), now) {
                 Ok(()) => one(format!("{} may read this.", who.person), true),
                 Err(refusal) => one(format!("{} may not read this. {refusal}", who.person), false),
             };
@@ -49,7 +49,7 @@ pub async fn explain(
     let groups = if who.groups.is_empty() { "no groups".to_string() } else { who.groups.join(", ") };
     let mut lines = vec![format!("{actor} is {} ({groups})", who.person)];
     let caller = Caller { actor: actor.clone(), who, place: None, key: RequestId::new().to_string(), now };
-    let ask = match ask_from_person(&app.policy.current(), &caller, line, command) {
+    let ask = match ask_from_person(&app.policy.current(), &caller, parsed, command) {
         Ok(ask) => ask,
         Err(refusal) => {
             lines.push(refusal.to_string());

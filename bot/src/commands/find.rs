@@ -43,9 +43,9 @@ pub fn filter_of(text: &str, limit: u32) -> InventoryFilter {
     filter
 }
 
-pub async fn find(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
+pub async fn find(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let words: Vec<&str> =
-        line.matches.get_many::<String>("words").into_iter().flatten().map(String::as_str).collect();
+        command.matches.get_many::<String>("words").into_iter().flatten().map(String::as_str).collect();
     let text = words.join(" ");
     let mut found = app.objects_for(&caller.who, filter_of(&text, MAX_RESULTS + 1), caller.now).await?;
     let has_more = found.len() > MAX_RESULTS as usize;
@@ -97,8 +97,8 @@ fn row(object: &KnownObject) -> Vec<String> {
     ]
 }
 
-pub async fn owner(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let typed = target(line)?;
+pub async fn owner(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let typed = target(command)?;
     let namespace = typed.namespace.as_deref();
     let Some(object) = one(app, caller, &typed.cluster, &typed.kind, &typed.name, namespace).await? else {
         let notes = app.inventory_notes(std::slice::from_ref(&typed.cluster), caller.now).await?;

@@ -14,8 +14,8 @@ use ledger::{IncidentFilter, IncidentId, RequestId};
 
 const MAX_INCIDENTS: u32 = 50;
 
-pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let open_only = !line.matches.get_flag("all");
+pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let open_only = !command.matches.get_flag("all");
     let filter = IncidentFilter { open: open_only, limit: MAX_INCIDENTS, ..IncidentFilter::default() };
     let found = app.incidents_for(&caller.who, filter, caller.now).await?;
     let mut guards: Vec<Guard> =
@@ -72,8 +72,8 @@ fn row(
     ]
 }
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let id = named(app, caller, line).await?;
+pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let id = named(app, caller, command).await?;
     let card = cards::incident::incident(app, id, true, caller.now).await?;
     Ok(match card.and_then(|card| app.card_for(&caller.who, card, caller.now)) {
         Some(card) => Reply::public(card),
@@ -81,34 +81,34 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     })
 }
 
-pub async fn take(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let back = line.matches.get_flag("back");
+pub async fn take(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let back = command.matches.get_flag("back");
     let intervention = if back { Intervention::HandBack } else { Intervention::TakeOver };
-    let id = named(app, caller, line).await?;
+    let id = named(app, caller, command).await?;
     Ok(intervene(app, &caller.actor, id, &intervention, caller.now).await?)
 }
 
-pub async fn silence(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let lasts = line.matches.get_one::<SignedDuration>("lasts").copied();
+pub async fn silence(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let lasts = command.matches.get_one::<SignedDuration>("lasts").copied();
     let lasts = lasts.unwrap_or(SignedDuration::from_hours(1));
-    let why = line.why().unwrap_or_default();
-    let id = named(app, caller, line).await?;
-    let intervention = match line.matches.get_flag("end") {
+    let why = command.why().unwrap_or_default();
+    let id = named(app, caller, command).await?;
+    let intervention = match command.matches.get_flag("end") {
         true => Intervention::EndSilence,
         false => Intervention::Silence { lasts, why },
     };
     Ok(intervene(app, &caller.actor, id, &intervention, caller.now).await?)
 }
 
-pub async fn unblock(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let id = named(app, caller, line).await?;
-    Ok(intervene::unblock(app, &caller.actor, id, line.text("rule"), caller.now).await?)
+pub async fn unblock(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let id = named(app, caller, command).await?;
+    Ok(intervene::unblock(app, &caller.actor, id, command.text("rule"), caller.now).await?)
 }
 
 /// Finds the incident with the id `<ID>`. Stops with a card if the id is ambiguous, or if the
 /// caller may read no such incident.
-pub(super) async fn named(app: &App, caller: &Caller, line: &OwnLine) -> Result<IncidentId, Stop> {
-    let text = line.text("id").unwrap_or_default();
+pub(super) async fn named(app: &App, caller: &Caller, command: &OwnLine) -> Result<IncidentId, Stop> {
+    let text = command.text("id").unwrap_or_default();
     let candidates = match text.parse::<IncidentId>() {
         Ok(id) => vec![id],
         Err(_) => app.ledger.find_incident(text).await?,

@@ -11,7 +11,7 @@ use crate::workers::inspect::run;
 use actions::policy::IncidentAction;
 use heal::inspection::{Selection, accept};
 use jiff::SignedDuration;
-use ledger::{Accepted, Refusal};
+use ledger::Accepted;
 use std::time::Duration;
 
 /// Maximum duration of an inspection. It must end before another worker takes over the command.
@@ -22,9 +22,9 @@ fn error_reply(title: impl Into<String>, text: impl Into<String>) -> Stop {
     Stop::Reply(Reply::private_error(Card { text: Some(text.into()), ..Card::titled(Tone::Bad, title) }))
 }
 
-pub async fn inspect(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
+pub async fn inspect(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let clusters = app.clusters_for(&caller.who, caller.now);
-    let name = line.text(CLUSTER).or(context(app, caller.place.as_ref(), &clusters).cluster);
+    let name = command.text(CLUSTER).or(context(app, caller.place.as_ref(), &clusters).cluster);
     let known = clusters.0.iter().find(|known| Some(known.as_str()) == name);
     let cluster = known.and_then(|name| app.clusters.get(name).ok());
     let cluster = cluster.ok_or_else(|| {
@@ -33,7 +33,8 @@ pub async fn inspect(app: &App, caller: &Caller, line: &OwnLine) -> CommandResul
             format!("Name one: `inspect CLUSTER`. You can see: {}", clusters.0.join(", ")),
         )
     })?;
-    let only: Vec<String> = line.matches.get_many::<String>("only").into_iter().flatten().cloned().collect();
+    let only: Vec<String> =
+        command.matches.get_many::<String>("only").into_iter().flatten().cloned().collect();
     let selection = Selection::new(&app.healer.rules.current(), cluster.name(), &only);
     let selection = selection.map_err(|why| error_reply("Unknown check", why))?;
     let badge = draw::badge(cluster.name(), cluster.labels());
@@ -63,9 +64,9 @@ pub async fn inspect(app: &App, caller: &Caller, line: &OwnLine) -> CommandResul
     Ok(Reply::public(Card { cluster: Some(badge), ..inspection::everything(cluster.name(), &results) }))
 }
 
-pub async fn accept_finding(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let id = line.text("id").unwrap_or_default();
-    let lasts = line
+pub async fn accept_finding(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let id = command.text("id").unwrap_or_default();
+    let lasts = command
         .matches
         .get_one::<SignedDuration>("lasts")
         .copied()
@@ -90,9 +91,7 @@ pub async fn accept_finding(app: &App, caller: &Caller, line: &OwnLine) -> Comma
         ));
     };
     let policy = app.policy.current();
-    if policy.is_machine(&caller.who.person) {
-        return Err(Refusal::Policy { reason: "Only a person can do that.".into() }.into());
-    }
+    policy.require_person(&caller.who.person)?;
     // Accepting a finding needs the same permission as silencing an incident.
     let needs = access(&cluster, &found);
     policy.may_act_on_incident(
@@ -102,7 +101,7 @@ pub async fn accept_finding(app: &App, caller: &Caller, line: &OwnLine) -> Comma
         &app.labels(&cluster),
         caller.now,
     )?;
-    let why = line.why().unwrap_or_default();
+    let why = command.why().unwrap_or_default();
     let until = caller.now + lasts;
     let accepted = Accepted { finding: found.id, by: caller.who.person.clone(), why, until };
     let what = format!("{title}: {}", found.place());

@@ -8,7 +8,7 @@ use actions::policy::{IncidentAction, Who};
 use heal::incident::Group;
 use heal::react::people::{self, Intervened, Intervention};
 use jiff::Timestamp;
-use ledger::{Actor, IncidentId, LedgerError, Refusal};
+use ledger::{Actor, IncidentId, LedgerError};
 
 /// Takes an incident over, hands it back, silences it, or ends its silence.
 pub async fn intervene(
@@ -88,9 +88,8 @@ async fn allowed(
         return Ok(Allowed::No(Reply::Refused(app.gate.stranger(actor))));
     };
     let policy = app.policy.current();
-    if policy.is_machine(&who.person) {
-        let reason = "Only a person can do that.".into();
-        return Ok(Allowed::No(Reply::Refused(Refusal::Policy { reason })));
+    if let Err(refusal) = policy.require_person(&who.person) {
+        return Ok(Allowed::No(Reply::Refused(refusal)));
     }
     let Some((incident, _)) = app.ledger.incident(id).await? else {
         return Ok(Allowed::No(Reply::private_error(no_such())));

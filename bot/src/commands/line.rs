@@ -23,13 +23,13 @@ pub fn command_in<'a>(text: &'a str, place: Option<&Place>) -> &'a str {
 }
 
 /// Returns the target of a command that has one.
-pub fn target(line: &OwnLine) -> Result<Target, Stop> {
-    match (line.matches.get_one::<Named>("target").cloned(), line.cluster.clone()) {
+pub fn target(command: &OwnLine) -> Result<Target, Stop> {
+    match (command.matches.get_one::<Named>("target").cloned(), command.cluster.clone()) {
         (Some(Named { kind, name }), Some(cluster)) => {
-            Ok(Target { cluster, namespace: line.namespace.clone(), kind, name, uid: None })
+            Ok(Target { cluster, namespace: command.namespace.clone(), kind, name, uid: None })
         }
         // The grammar guarantees that target and cluster exist.
-        _ => Err(Stop::Reply(Reply::private_error(command_help(Some(line.command.name()))))),
+        _ => Err(Stop::Reply(Reply::private_error(command_help(Some(command.kind.name()))))),
     }
 }
 
@@ -72,12 +72,12 @@ pub fn context<'a>(
 }
 
 /// Returns a card with the reason if the configuration does not allow this command in the room.
-pub fn not_here(room: &Room, line: &ParsedCommand) -> Option<Card> {
-    let names: &[&str] = match line {
-        ParsedCommand::Ask(line) if line.break_glass => &[BREAK_GLASS, line.action],
-        ParsedCommand::Ask(line) => &[line.action],
-        ParsedCommand::Query(line) => &[line.query.name()],
-        ParsedCommand::Own(line) => &[line.command.name()],
+pub fn not_here(room: &Room, command: &ParsedCommand) -> Option<Card> {
+    let names: &[&str] = match command {
+        ParsedCommand::Ask(command) if command.break_glass => &[BREAK_GLASS, command.action],
+        ParsedCommand::Ask(command) => &[command.action],
+        ParsedCommand::Query(command) => &[command.query.name()],
+        ParsedCommand::Own(command) => &[command.kind.name()],
     };
     names.iter().find(|name| !room.takes(name)).map(|name| not_for_room(room, name))
 }
@@ -111,27 +111,27 @@ pub async fn expected(
 ) -> Result<ExpectedAudience, LedgerError> {
     let Some(who) = app.gate.who(actor).await? else { return Ok(ExpectedAudience::PrivateNow) };
     let clusters = app.clusters_for(&who, now);
-    let Ok(line) = parse(command_in(text, Some(place)), &context(app, Some(place), &clusters)) else {
+    let Ok(command) = parse(command_in(text, Some(place)), &context(app, Some(place), &clusters)) else {
         return Ok(ExpectedAudience::PrivateNow);
     };
-    if app.config.room(place).is_some_and(|room| not_here(room, &line).is_some()) {
+    if app.config.room(place).is_some_and(|room| not_here(room, &command).is_some()) {
         return Ok(ExpectedAudience::PrivateNow);
     }
-    Ok(match line {
-        ParsedCommand::Own(line) if line.command.is_private() => ExpectedAudience::PrivateNow,
-        ParsedCommand::Query(line) if app.may_query(&who, &access_of(&line), now).is_err() => {
+    Ok(match command {
+        ParsedCommand::Own(command) if command.kind.is_private() => ExpectedAudience::PrivateNow,
+        ParsedCommand::Query(command) if app.may_query(&who, &access_of(&command), now).is_err() => {
             ExpectedAudience::PrivateNow
         }
-        ParsedCommand::Query(line) if !app.is_for_room(place, &access_of(&line).into(), now) => {
+        ParsedCommand::Query(command) if !app.is_for_room(place, &access_of(&command).into(), now) => {
             ExpectedAudience::PrivateLater
         }
         ParsedCommand::Ask(_) | ParsedCommand::Own(_) | ParsedCommand::Query(_) => ExpectedAudience::ForRoom,
     })
 }
 
-pub fn access_of(line: &QueryLine) -> Access {
-    let scope = line.query.scope(line.namespace.as_deref(), &line.matches);
-    Access { query: line.query.right(&line.matches).into(), cluster: line.cluster.clone(), scope }
+pub fn access_of(command: &QueryLine) -> Access {
+    let scope = command.query.scope(command.namespace.as_deref(), &command.matches);
+    Access { query: command.query.right(&command.matches).into(), cluster: command.cluster.clone(), scope }
 }
 
 /// Returns the permissions to read a typed command and its planning errors. A command without a
@@ -139,33 +139,38 @@ pub fn access_of(line: &QueryLine) -> Access {
 pub fn guard(app: &App, place: &Place, text: &str) -> Guard {
     let clusters = (app.clusters.names(), Vec::new());
     match parse(grammar::bare(text), &context(app, Some(place), &clusters)) {
-        Ok(ParsedCommand::Query(line)) => access_of(&line).into(),
-        Ok(ParsedCommand::Ask(line)) => no_plan(line.action, &line.target).into(),
+        Ok(ParsedCommand::Query(command)) => access_of(&command).into(),
+        Ok(ParsedCommand::Ask(command)) => no_plan(command.action, &command.target).into(),
         Ok(ParsedCommand::Own(_)) | Err(_) => Guard::everything(),
     }
 }
 
 /// Creates a person's request from a command. Refuses a planned start in the past or far in the
 /// future.
-pub fn ask_from_person(policy: &Policy, caller: &Caller, line: AskLine, text: &str) -> Result<Ask, Refusal> {
+pub fn ask_from_person(
+    policy: &Policy,
+    caller: &Caller,
+    command: AskLine,
+    typed: &str,
+) -> Result<Ask, Refusal> {
     Ok(Ask {
         person: caller.who.person.clone(),
         place: caller.place.clone(),
-        line: text.to_string(),
-        not_before: line.at.map(|at| policy.planned_start(at, caller.now)).transpose()?,
-        ..ask_without_room(&caller.actor, caller.key.clone(), line)
+        line: typed.to_string(),
+        not_before: command.at.map(|at| policy.planned_start(at, caller.now)).transpose()?,
+        ..ask_without_room(&caller.actor, caller.key.clone(), command)
     })
 }
 
 /// Creates a request from a command, without a room or a planned start.
-pub fn ask_without_room(actor: &Actor, key: String, line: AskLine) -> Ask {
+pub fn ask_without_room(actor: &Actor, key: String, command: AskLine) -> Ask {
     Ask {
-        line: line.canonical,
-        parameters: line.parameters,
-        why: line.why,
-        ticket: line.ticket,
-        break_glass: line.break_glass,
-        dry_run: line.dry_run,
-        ..Ask::new(key, actor.clone(), line.action, line.target)
+        line: command.canonical,
+        parameters: command.parameters,
+        why: command.why,
+        ticket: command.ticket,
+        break_glass: command.break_glass,
+        dry_run: command.dry_run,
+        ..Ask::new(key, actor.clone(), command.action, command.target)
     }
 }

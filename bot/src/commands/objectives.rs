@@ -12,12 +12,12 @@ use ledger::Target;
 
 const MAX_ROWS: usize = 100;
 
-pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
+pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let mut all = app.objectives_for(&caller.who, caller.now).await;
     all.retain(|one| {
         let Target { cluster, namespace, .. } = &one.objective.target;
-        line.text(CLUSTER).is_none_or(|only| only == cluster)
-            && line.text(NAMESPACE).is_none_or(|only| Some(only) == namespace.as_deref())
+        command.text(CLUSTER).is_none_or(|only| only == cluster)
+            && command.text(NAMESPACE).is_none_or(|only| Some(only) == namespace.as_deref())
     });
     // List spent and unknown budgets first.
     all.sort_by_key(|one| one.budget.as_ref().map_or(0, Budget::percent));

@@ -14,8 +14,8 @@ const MAX_ROWS: usize = 50;
 /// The longest possible period, because Petrel deletes older counts.
 const MAX_PERIOD: SignedDuration = SignedDuration::from_hours(7 * 24);
 
-pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let Target { cluster, namespace, name, .. } = target(line)?;
+pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let Target { cluster, namespace, name, .. } = target(command)?;
     let namespace = namespace.as_deref();
     let access = Access { query: "logs".into(), cluster: cluster.clone(), scope: Scope::of(namespace) };
     app.may_query(&caller.who, &access, caller.now)?;
@@ -23,7 +23,7 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
         return Err(Refusal::Policy { reason: "The cluster does not let you read these logs.".into() }.into());
     }
     let since =
-        line.matches.get_one::<SignedDuration>("since").map_or(MAX_PERIOD, |since| MAX_PERIOD.min(*since));
+        command.matches.get_one::<SignedDuration>("since").map_or(MAX_PERIOD, |since| MAX_PERIOD.min(*since));
     let stored = app.ledger.log_messages(&place_of(&cluster, namespace.unwrap_or_default(), &name)).await?;
     let is_known = stored.is_some();
     let messages = Messages::read(stored);

@@ -40,8 +40,8 @@ pub fn whoami(app: &App, caller: &Caller) -> Reply {
     Reply::private(Card { fields, ..Card::titled(Tone::Neutral, format!("You are {}", caller.who.person)) })
 }
 
-pub async fn people(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    Ok(match (line.text("do"), line.text("what")) {
+pub async fn people(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    Ok(match (command.text("do"), command.text("what")) {
         // Refuse the API and terminals, because their tokens could be stolen.
         (Some(_), _) if !is_in_chat(&caller.actor) || caller.place.is_none() => Reply::private_error(Card {
             text: Some("Type this command in Slack, Discord or the console.".into()),

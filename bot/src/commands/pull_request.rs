@@ -13,8 +13,8 @@ use std::time::Duration;
 /// Maximum duration of the command. Each manifest needs several calls to the Git host.
 const WITHIN: Duration = Duration::from_secs(45);
 
-pub async fn typed(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let request = named(app, caller, line).await?;
+pub async fn typed(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let request = named(app, caller, command).await?;
     Ok(open(app, &caller.actor, request, caller.now).await?)
 }
 

@@ -9,15 +9,15 @@ use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(20);
 
-pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let found = find(app, &caller.who, &asked(line), caller.now).await?;
+pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let found = find(app, &caller.who, &asked(command), caller.now).await?;
     Ok(Reply::public(all("Helm releases", found)))
 }
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let name = line.text("name").unwrap_or_default();
+pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let name = command.text("name").unwrap_or_default();
     let releases =
-        find(app, &caller.who, &ReleaseFilter { name: Some(name), ..asked(line) }, caller.now).await?;
+        find(app, &caller.who, &ReleaseFilter { name: Some(name), ..asked(command) }, caller.now).await?;
     Ok(Reply::public(match releases.found.as_slice() {
         [one] if one.content.is_some() => {
             let text = (!releases.troubles.is_empty()).then(|| {
@@ -29,8 +29,13 @@ pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     }))
 }
 
-fn asked(line: &OwnLine) -> ReleaseFilter<'_> {
-    ReleaseFilter { cluster: line.text(CLUSTER), namespace: line.text(NAMESPACE), name: None, within: WITHIN }
+fn asked(command: &OwnLine) -> ReleaseFilter<'_> {
+    ReleaseFilter {
+        cluster: command.text(CLUSTER),
+        namespace: command.text(NAMESPACE),
+        name: None,
+        within: WITHIN,
+    }
 }
 
 fn all(title: &str, releases: Releases) -> Card {

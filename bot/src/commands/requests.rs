@@ -5,29 +5,30 @@ use super::line::{only_one, target};
 use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::{Guard, Page};
 use crate::app::App;
-use crate::cards::{Card, Table, Tone, draw};
+use crate::cards::{Card, ListedRequest, Table, Tone, draw};
 use actions::policy::Access;
+use jiff::Timestamp;
 use ledger::{Person, Refusal, Request, RequestFilter, RequestId, RequestState};
 
 /// Maximum number of requests in `history`.
 const MAX_HISTORY_REQUESTS: u32 = 20;
 
-pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let filter = filter(&line.matches, &caller.who.person);
+pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let filter = filter(&command.matches, &caller.who.person);
     let found = app.requests_for(&caller.who, filter, caller.now).await?;
     let none = "No requests found. `requests --all` also shows requests that have ended.";
-    Ok(Reply::visible_to(app, caller, table(app, "Requests", &found, none).await?))
+    Ok(Reply::visible_to(app, caller, table(app, "Requests", found, none, caller.now).await?))
 }
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let id = named(app, caller, line).await?;
+pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let id = named(app, caller, command).await?;
     let view = app.view_for(&caller.who, id, caller.now).await?.ok_or(Refusal::NoSuchRequest)?;
     let labels = app.labels(&view.request.plan.target.cluster);
     Ok(Reply::public(draw::details(&view, &labels, caller.now)))
 }
 
-pub async fn history(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let target = target(line)?;
+pub async fn history(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let target = target(command)?;
     let access = Access::describe(&target);
     app.may_query(&caller.who, &access, caller.now)?;
     let filter = RequestFilter {
@@ -36,17 +37,16 @@ pub async fn history(app: &App, caller: &Caller, line: &OwnLine) -> CommandResul
         ..RequestFilter::default()
     };
     let found = app.requests_for(&caller.who, filter, caller.now).await?;
-    let card =
-        table(app, &format!("History of {target}"), &found, "There are no requests for this workload yet.")
-            .await?;
+    let none = "There are no requests for this workload yet.";
+    let card = table(app, &format!("History of {target}"), found, none, caller.now).await?;
     let guard = Guard::all([access.into(), card.guard.clone()]);
     Ok(Reply::visible_to(app, caller, Card { guard, ..card }))
 }
 
 /// Finds the request with the id `<ID>`. Stops with a card if the id is ambiguous, or if the caller
 /// may read no such request.
-pub async fn named(app: &App, caller: &Caller, line: &OwnLine) -> Result<RequestId, Stop> {
-    let text = line.text("id").unwrap_or_default();
+pub async fn named(app: &App, caller: &Caller, command: &OwnLine) -> Result<RequestId, Stop> {
+    let text = command.text("id").unwrap_or_default();
     let candidates = match text.parse::<RequestId>() {
         Ok(id) => vec![id],
         Err(_) => app.ledger.find_request(text).await?,
@@ -86,37 +86,42 @@ fn filter(matches: &clap::ArgMatches, me: &Person) -> RequestFilter {
 }
 
 /// Returns a card with a table of requests. `none` is the text for an empty list.
-async fn table(app: &App, title: &str, page: &Page<Request>, none: &str) -> Result<Card, Stop> {
-    let requests = page.rows.as_slice();
+async fn table(
+    app: &App,
+    title: &str,
+    page: Page<Request>,
+    none: &str,
+    now: Timestamp,
+) -> Result<Card, Stop> {
     let older = "Older requests are not shown. Use `requests` with `--state`, `--text` or `--limit`.";
+    let text = page.older.map(|_| older.into());
+    let requests = ListedRequest::read_all(&app.ledger, page.rows, now).await?;
     let mut people = Vec::new();
-    for request in requests {
+    for ListedRequest { request, .. } in &requests {
         people.push(app.with_approvers(&request.ask.person.0, request.id).await?);
     }
-    let state = |request: &Request| match request.ask.not_before {
-        Some(at) if request.state == RequestState::Approved => format!("starts {}", draw::time(at)),
-        _ => request.state.word().to_string(),
-    };
-    let row = |(request, people): (&Request, String)| {
+    let row = |(listed, people): (&ListedRequest, String)| {
+        let request = &listed.request;
+        let starts = listed.starts().map(|at| format!(", starts {}", draw::time(at))).unwrap_or_default();
         vec![
             request.id.short(),
             draw::time(request.created_at),
-            state(request),
+            format!("{}{starts}", listed.status.to_lowercase()),
             people,
             request.plan.target.cluster.clone(),
-            request.plan.summary.clone(),
+            draw::title(request),
         ]
     };
     let header = ["id", "asked at", "state", "by", "cluster", "what"];
-    let links = requests.iter().map(|request| format!("/requests/{}", request.id));
-    Ok(match requests {
+    let links = requests.iter().map(|one| format!("/requests/{}", one.request.id));
+    Ok(match requests.as_slice() {
         [] => Card { text: Some(none.into()), ..Card::titled(Tone::Neutral, title) },
         some => Card {
-            text: page.older.map(|_| older.into()),
+            text,
             table: Table::new(&header, some.iter().zip(people).map(row), links),
             footer: Some("`request <ID>` shows details.".into()),
             link: Some("/requests".into()),
-            guard: Guard::all(some.iter().map(Guard::request)),
+            guard: Guard::all(some.iter().map(|one| Guard::request(&one.request))),
             ..Card::titled(Tone::Neutral, format!("{title} ({})", some.len()))
         },
     })

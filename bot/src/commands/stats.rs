@@ -8,12 +8,12 @@ use crate::cards::{Card, Table, Tone, draw};
 use jiff::SignedDuration;
 use ledger::{Refusal, RuleFigures};
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
+pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     if !app.may_read_everything(&caller.who, caller.now) {
         let reason = "These figures cover all clusters, and policy does not let you read all of them.".into();
         return Ok(Reply::Refused(Refusal::Policy { reason }));
     }
-    let days = line.matches.get_one::<u16>("days").copied().unwrap_or(30);
+    let days = command.matches.get_one::<u16>("days").copied().unwrap_or(30);
     let since = caller.now - SignedDuration::from_hours(24 * i64::from(days));
     let named = |(word, count): (String, i64)| (word.replace('_', " "), count.to_string());
     Ok(Reply::public(Card {

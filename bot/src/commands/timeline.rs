@@ -10,10 +10,10 @@ use crate::cards::{Card, Table, Tone, draw};
 use crate::timeline::{TimelineLine, TimelineSubject};
 use jiff::SignedDuration;
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let target = target(line)?;
+pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let target = target(command)?;
     let own = may_read(app, caller, &target).await?;
-    let since = line.matches.get_one::<SignedDuration>("since").copied().unwrap_or_default();
+    let since = command.matches.get_one::<SignedDuration>("since").copied().unwrap_or_default();
     let now = caller.now;
     let lines = app.timeline_for(&caller.who, &TimelineSubject::of(&target), now - since, now).await?;
     let row = |line: &TimelineLine| {

@@ -12,10 +12,10 @@ use ledger::{ObjectVersion, Refusal, Request, RequestFilter, Target, VersionFilt
 
 const MAX_VERSIONS: u32 = 30;
 
-pub async fn show(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let target = target(line)?;
+pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let target = target(command)?;
     let guard = may_read(app, caller, &target).await?;
-    let number = |name| line.matches.get_one::<u32>(name).copied();
+    let number = |name| command.matches.get_one::<u32>(name).copied();
     let card = match (number("version"), number("other")) {
         (Some(old), Some(new)) => compare(app, &target, old, new).await?,
         (Some(new), None) => compare(app, &target, new - 1, new).await?,

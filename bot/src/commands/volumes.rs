@@ -47,8 +47,8 @@ impl Volume<'_> {
     }
 }
 
-pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let (clusters, notes, guard) = clusters(app, caller, line.text(CLUSTER)).await?;
+pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let (clusters, notes, guard) = clusters(app, caller, command.text(CLUSTER)).await?;
     let filter = InventoryFilter {
         clusters: clusters.clone(),
         kinds: ["PersistentVolume", "PersistentVolumeClaim"].map(String::from).to_vec(),
@@ -64,10 +64,10 @@ pub async fn list(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
     };
     let mut all = volumes(&objects, &users, &app.config.prices);
     all.retain(|one| app.may_query(&caller.who, &one.access(), caller.now).is_ok());
-    if let Some(namespace) = line.text(NAMESPACE) {
+    if let Some(namespace) = command.text(NAMESPACE) {
         all.retain(|one| one.namespace() == namespace);
     }
-    let is_orphaned = line.matches.get_flag("orphaned");
+    let is_orphaned = command.matches.get_flag("orphaned");
     all.retain(|one| one.idle_since.is_some() || !is_orphaned);
     let card = card(all, is_orphaned, notes, &app.config.prices);
     Ok(Reply::public(Card { guard: Guard::all([guard, card.guard.clone()]), ..card }))

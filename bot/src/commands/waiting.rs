@@ -4,7 +4,7 @@
 use super::reply::{Caller, CommandResult, Reply};
 use crate::access::needs::Needs;
 use crate::app::App;
-use crate::cards::{Card, Table, Tone, draw, visible::without_markup};
+use crate::cards::{Card, ListedRequest, Table, Tone, draw, visible::without_markup};
 use heal::incident::Incident;
 use ledger::{IncidentFilter, LedgerError, Request, RequestFilter, RequestState};
 
@@ -25,6 +25,7 @@ pub async fn list(app: &App, caller: &Caller) -> CommandResult {
     let is_listed =
         |id| needs.questions.iter().chain(&needs.expiring).any(|request: &Request| request.id == id);
     mine.retain(|own| !is_listed(own.id));
+    let mine = ListedRequest::read_all(&app.ledger, mine, caller.now).await?;
     Ok(Reply::private(card(&needs, &mine)))
 }
 
@@ -37,9 +38,9 @@ pub async fn with_ids(app: &App, caller: &Caller, typed: &str) -> Result<Option<
             let (command, why) =
                 if command == "approve" { (command, "") } else { ("deny", " --why \"...\"") };
             let approvals = app.needs(&caller.who, caller.now).await?.approvals;
-            let line = |Request { id, plan, .. }: &Request| {
-                let what = without_markup(&format!("{} on {}", plan.summary, plan.target.cluster));
-                format!("`{command} {}{why}`: {what}", id.short())
+            let line = |request: &Request| {
+                let what = format!("{} on {}", draw::title(request), request.plan.target.cluster);
+                format!("`{command} {}{why}`: {}", request.id.short(), without_markup(&what))
             };
             approvals.iter().map(line).collect()
         }
@@ -61,7 +62,7 @@ pub async fn with_ids(app: &App, caller: &Caller, typed: &str) -> Result<Option<
     Ok(are_few.then(|| format!("Nothing was done. You can type:\n{}", lines.join("\n"))))
 }
 
-fn card(needs: &Needs, mine: &[Request]) -> Card {
+fn card(needs: &Needs, mine: &[ListedRequest]) -> Card {
     if needs.count() == 0 && mine.is_empty() {
         let text = Some("`help` lists all commands.".into());
         return Card { text, ..Card::titled(Tone::Neutral, "Nothing is waiting for you") };
@@ -72,33 +73,27 @@ fn card(needs: &Needs, mine: &[Request]) -> Card {
     };
     let (mut rows, mut links) = (Vec::new(), Vec::new());
     let mut request = |request: &Request, what: String| {
-        rows.push(vec![
-            request.id.short(),
-            what,
-            request.plan.target.cluster.clone(),
-            request.plan.summary.clone(),
-        ]);
+        rows.push(vec![request.id.short(), what, request.plan.target.cluster.clone(), draw::title(request)]);
         links.push(format!("/requests/{}", request.id));
     };
     needs.approvals.iter().for_each(|one| request(one, until(one, "your approval")));
     needs.questions.iter().for_each(|one| request(one, "your decision".into()));
     needs.expiring.iter().for_each(|one| request(one, until(one, "an approval of your request")));
-    let state = |one: &Request| match one.state {
-        RequestState::Awaiting => "needs approval",
-        state => state.as_str(),
-    };
-    mine.iter().for_each(|one| request(one, format!("your request: {}", state(one))));
+    mine.iter().for_each(|one| request(&one.request, format!("your request: {}", one.status.to_lowercase())));
     for incident in &needs.incidents {
         rows.push(row(incident));
         links.push(format!("/incidents/{}", incident.id));
     }
-    let (tone, title) = match (needs.count(), needs.approvals.len()) {
+    let (tone, mut title) = match (needs.count(), needs.approvals.len()) {
         (0, _) => (Tone::Neutral, "Your open requests".to_string()),
         (1, 1) => (Tone::Waiting, "1 request needs your approval".into()),
         (all, votes) if all == votes => (Tone::Waiting, format!("{votes} requests need your approval")),
         (1, _) => (Tone::Waiting, "1 thing needs you".into()),
         (all, _) => (Tone::Waiting, format!("{all} things need you")),
     };
+    if needs.count() > 0 && !mine.is_empty() {
+        title += &format!(", and you have {}", draw::count(mine.len() as u64, "open request"));
+    }
     let mut help =
         "`request <ID>` shows details and buttons. `approve <ID>` and `deny <ID>` decide.".to_string();
     if !needs.incidents.is_empty() {
@@ -116,4 +111,18 @@ fn row(incident: &Incident) -> Vec<String> {
     let cluster = incident.group.cluster().unwrap_or_default();
     let what = format!("{} at {}", incident.alert_names(), incident.group.place());
     vec![incident.id.short(), "somebody to look".into(), cluster.into(), what]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ledger::testing;
+
+    #[test]
+    fn the_title_counts_all_rows() {
+        let request = || testing::request("checkout", testing::needs(1));
+        let needs = Needs { approvals: vec![request()], ..Needs::default() };
+        let own = ListedRequest { request: request(), status: "Scheduled".into(), tone: Tone::Working };
+        assert_eq!(card(&needs, &[own]).title, "1 request needs your approval, and you have 1 open request");
+    }
 }

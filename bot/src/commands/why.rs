@@ -12,11 +12,12 @@ use ledger::{Investigation, Refusal};
 /// Maximum number of investigations per person and hour.
 const PER_HOUR: u32 = 10;
 
-pub async fn investigate(app: &App, caller: &Caller, line: &OwnLine) -> CommandResult {
-    let incident = named(app, caller, line).await?;
+pub async fn investigate(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let incident = named(app, caller, command).await?;
     let link = Some(format!("/incidents/{incident}"));
     let Some(model) = &app.config.investigate else {
-        let text = "Add [investigate] to petrel.toml. `incident <ID>` shows what changed before an incident.";
+        let text = "To use this command, an administrator must add the section [investigate] to petrel.toml. \
+                    To see what changed before an incident without a model, use `incident <ID>`.";
         let card = Card::titled(Tone::Bad, "No language model is configured");
         return Ok(Reply::private_error(Card { text: Some(text.into()), link, ..card }));
     };

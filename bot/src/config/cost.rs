@@ -70,6 +70,9 @@ mod tests {
         let prices = read("currency = 'EUR'\nstorage = { fast = 0.2 }").unwrap();
         assert_eq!(prices.words(prices.disk(Some("fast"), 100.0 * GIB)), "20 EUR");
         assert_eq!(prices.words(prices.disk(None, GIB)), "0.10 EUR");
-        assert_eq!(read("core_hour = -1.0").unwrap_err(), "[cost]: -1 is not a price");
+        assert_eq!(
+            read("core_hour = -1.0").unwrap_err(),
+            "[cost]: -1 is not a price; write a number of 0 or more"
+        );
     }
 }

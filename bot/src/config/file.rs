@@ -223,17 +223,17 @@ impl RawConsole {
             token_file,
             token_env,
         });
-        read_tokens("console.person", people.collect(), from)
+        read_tokens("console.person", "person", people.collect(), from)
     }
 }
 
 impl RawAudit {
     fn resolve(self, base: &Path) -> Result<Audit, String> {
-        let (usual, least) = (Duration::from_secs(3600), Duration::from_secs(1));
+        let (default, minimum) = (Duration::from_secs(3600), Duration::from_secs(1));
         Ok(Audit {
             checkpoint_dir: base.join(self.checkpoint_dir),
             signing_key_file: base.join(self.signing_key_file),
-            every: duration("[audit] every", self.every, usual, least)?,
+            every: duration("[audit] every", self.every, default, minimum)?,
         })
     }
 }
@@ -311,9 +311,9 @@ impl RawConfig {
         let names: Vec<String> = clusters.iter().map(|cluster| cluster.name.clone()).collect();
         let schedules = self.schedules.into_iter().map(|schedule| schedule.resolve(&names));
         let schedules = schedules.collect::<Result<Vec<_>, _>>()?;
-        let measured = clusters.iter().filter(|cluster| cluster.prometheus.is_some());
-        let measured: Vec<&str> = measured.map(|cluster| cluster.name.as_str()).collect();
-        let external = self.external_metrics.into_iter().map(|raw| raw.resolve(&measured, base));
+        let with_prometheus = clusters.iter().filter(|cluster| cluster.prometheus.is_some());
+        let with_prometheus: Vec<&str> = with_prometheus.map(|cluster| cluster.name.as_str()).collect();
+        let external = self.external_metrics.into_iter().map(|raw| raw.resolve(&with_prometheus, base));
         let external_metrics = external.collect::<Result<Vec<_>, _>>()?;
         let operations = self.operations.map(|raw| raw.resolve(&names, from)).transpose()?;
         unique("[[schedule]] name", schedules.iter().map(|scheduled| scheduled.name.as_str()))?;
@@ -323,7 +323,7 @@ impl RawConfig {
         let rooms = resolve_rooms(self.rooms, &names)?;
         let intakes = heal::intakes(self.intakes, &names, from)?;
         let people = self.console.read_tokens(from)?;
-        let api = read_tokens("api.token", self.api.tokens, from)?;
+        let api = read_tokens("api.token", "name", self.api.tokens, from)?;
         let agents = read_agent_tokens(&self.agents, from)?;
         check_agent_tokens(&agents, people.iter().chain(&api))?;
         Ok(Config {
@@ -441,7 +441,7 @@ fn read_agent_tokens(
         token_file: agent.token_file.clone(),
         token_env: agent.token_env.clone(),
     });
-    read_tokens("agent", agents.collect(), from)
+    read_tokens("agent", "name", agents.collect(), from)
 }
 
 /// Fails if an agent has the same token as one of `others`.
@@ -459,20 +459,21 @@ fn check_agent_tokens<'a>(
     Ok(())
 }
 
+/// Reads the tokens of the entries of `[[table]]`. `name_key` is the setting that names an entry.
 fn read_tokens(
     table: &str,
+    name_key: &str,
     raw: Vec<RawToken>,
     from: Sources<'_>,
 ) -> Result<Vec<(String, SecretString)>, String> {
-    let key = if table == "console.person" { "person" } else { "name" };
-    unique(&format!("[[{table}]] {key}"), raw.iter().map(|token| token.name.as_str()))?;
+    unique(&format!("[[{table}]] {name_key}"), raw.iter().map(|token| token.name.as_str()))?;
     let mut all: Vec<(String, SecretString)> = Vec::with_capacity(raw.len());
     for RawToken { name, token_file, token_env } in raw {
-        let table_of_one = format!("[[{table}]] {name}");
+        let entry = format!("[[{table}]] {name}");
         let token = from
-            .secret(&table_of_one, "token", token_file, token_env)
+            .secret(&entry, "token", token_file, token_env)
             .map_err(|why| format!("{why}; create a token with `openssl rand -hex 16`"))?
-            .ok_or_else(|| format!("{table_of_one} needs token_file or token_env"))?;
+            .ok_or_else(|| format!("{entry} needs token_file or token_env"))?;
         let token = token.expose_secret();
         if token.len() < TOKEN_CHARS || !token.bytes().all(|b| b.is_ascii_graphic()) {
             return Err(format!(

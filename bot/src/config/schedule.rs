@@ -59,7 +59,7 @@ impl RawSchedule {
             Ok(ParsedCommand::Ask(ask)) if ask.break_glass => {
                 return Err(wrong("only people may use break-glass".into()));
             }
-            Ok(ParsedCommand::Own(own)) if !own.command.reads() => {
+            Ok(ParsedCommand::Own(own)) if !own.kind.reads() => {
                 return Err(wrong("only people may use this command".into()));
             }
             Ok(ParsedCommand::Ask(_) | ParsedCommand::Query(_) | ParsedCommand::Own(_)) => {}

@@ -310,9 +310,9 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
             let (key, place) = (key(inbound), Some(inbound.place.clone()));
             let caller = Caller { actor: actor.clone(), who, place, key, now };
             match drift::click(app, &caller, action, request, digest).await {
-                Ok(Clicked::Command(line)) => {
+                Ok(Clicked::Command(typed)) => {
                     let (id, place) = (RequestId(inbound.id.0), caller.place.as_ref());
-                    answer_line(app, id, actor, place, &caller.key, &line, now).await
+                    answer_line(app, id, actor, place, &caller.key, &typed, now).await
                 }
                 Ok(Clicked::Answered(reply)) | Err(Stop::Reply(reply)) => Ok(reply),
                 Err(Stop::Ledger(error)) => Err(error),

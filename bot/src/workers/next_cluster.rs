@@ -74,7 +74,7 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
     };
     tracing::info!(request.id = %request.id, cluster, why, "the change does not continue on the next cluster");
     if let Some(place) = place {
-        let title = format!("{} does not continue on {cluster}", request.plan.summary);
+        let title = format!("{} does not continue on {cluster}", draw::title(request));
         let card = Card {
             text: Some(why),
             link: Some(format!("/requests/{}", request.id)),

@@ -13,7 +13,8 @@ use actions::trace;
 use futures::FutureExt;
 use jiff::Timestamp;
 use ledger::{
-    Actor, CARD_RESTS, CardSubject, Delivery, LedgerError, Place, RequestId, RunMessage, Take, Ticker, Wake,
+    Actor, CARD_EDIT_DELAY, CardSubject, Delivery, LedgerError, Place, RequestId, RunMessage, Take, Ticker,
+    Wake,
 };
 use serde_json::Value;
 use std::collections::HashMap;
@@ -103,7 +104,7 @@ struct BusyRooms {
     busy: HashMap<Place, u32>,
     paused: HashMap<Place, Instant>,
     /// When the last delivered card may be edited again: the time of its delivery plus
-    /// `CARD_RESTS`.
+    /// `CARD_EDIT_DELAY`.
     rested: Option<Instant>,
 }
 
@@ -113,7 +114,7 @@ impl BusyRooms {
     }
 
     fn end(&mut self, FinishedDelivery { place, pause }: FinishedDelivery, now: Instant) {
-        self.rested = Some(now + CARD_RESTS);
+        self.rested = Some(now + CARD_EDIT_DELAY);
         if let Some(count) = self.busy.get_mut(&place) {
             *count -= 1;
             if *count == 0 {
@@ -302,7 +303,7 @@ async fn draw_fixed(app: &App, content: &Value) -> Result<Card, String> {
     if let Ok(RunMessage { told_by, text }) = serde_json::from_value(content.clone()) {
         let view = app.ledger.view(told_by).await.map_err(|error| error.to_string())?;
         let request = view.ok_or("its request does not exist")?.request;
-        return Ok(draw::told(&request, &app.labels(&request.plan.target.cluster), &text));
+        return Ok(draw::message(&request, &app.labels(&request.plan.target.cluster), &text));
     }
     serde_json::from_value(content.clone()).map_err(|error| error.to_string())
 }
@@ -360,8 +361,8 @@ mod tests {
         let mut rooms = BusyRooms::default();
         assert_eq!(rooms.next_look(now), None);
         rooms.end(FinishedDelivery { place: Place("slack:T1:A".into()), pause: Some(second) }, now);
-        assert_eq!(rooms.next_look(now), Some(CARD_RESTS));
-        assert_eq!(rooms.next_look(now + CARD_RESTS), Some(second - CARD_RESTS));
+        assert_eq!(rooms.next_look(now), Some(CARD_EDIT_DELAY));
+        assert_eq!(rooms.next_look(now + CARD_EDIT_DELAY), Some(second - CARD_EDIT_DELAY));
         assert_eq!(rooms.next_look(now + second), None);
     }
 }

@@ -423,7 +423,7 @@ fn report_card(request: &Request, bounds: &Bounds, seen: Option<WatchRecord>, ro
     let none = || "none".to_string();
     let rows = [
         [
-            "Forecast error (MAPE)".into(),
+            "Average forecast error".into(),
             seen.and_then(|seen| seen.error).map_or_else(none, percent),
             percent(bounds.error),
         ],

@@ -3,7 +3,7 @@
 use super::path::Path;
 use super::pod::Replica;
 use super::replay::{SYNC, ScheduledMinimum};
-use crate::{Model, Options, Refusal, Series};
+use crate::{ForecastRefusal, Model, Options, Series};
 use ndarray::{Array1, ArrayView1, s};
 use std::time::Duration;
 
@@ -77,7 +77,7 @@ pub fn rolling(
     ahead: usize,
     pod: &Replica,
     least: u32,
-) -> Result<Vec<ScheduledMinimum>, Refusal> {
+) -> Result<Vec<ScheduledMinimum>, ForecastRefusal> {
     let step = demand.step().unwrap_or(REFRESH);
     let every = (REFRESH.as_secs() / step.as_secs().max(1)).max(1) as usize;
     let values = demand.values();

@@ -6,7 +6,7 @@ use super::path::Path;
 use super::replay::{Autoscaler, ReplayOutcome, ScheduledMinimum, replay};
 use super::{Relation, Replica};
 use crate::stat::{median, quantile};
-use crate::{Forecast, Model, Options, Refusal, Series};
+use crate::{Forecast, ForecastRefusal, Model, Options, Series};
 use ndarray::{Array1, s};
 use std::time::Duration;
 
@@ -64,19 +64,19 @@ pub struct Proposal {
     pub needed_now: u32,
     /// The current and the proposed autoscaler, simulated on the newest part of the history. The
     /// forecasts in this simulation use only earlier values.
-    pub past: Comparison,
+    pub past: ReplayComparison,
     /// The current and the proposed autoscaler, simulated on the forecast load.
-    pub expected: Comparison,
+    pub expected: ReplayComparison,
 }
 
 /// Simulation results of the current and the proposed autoscaler.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub struct Comparison {
+pub struct ReplayComparison {
     pub current: ReplayOutcome,
     pub proposed: ReplayOutcome,
 }
 
-impl Comparison {
+impl ReplayComparison {
     /// Returns the share of the cost that the proposal saves. Negative if the proposal costs more.
     pub fn saving(&self) -> f64 {
         if self.current.requested > 0.0 {
@@ -102,8 +102,8 @@ pub struct BacktestAccuracy {
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum ReasonToKeep {
     #[error("no forecast: {0}")]
-    Refused(Refusal),
-    #[error("the forecast was off by {:.0} % (MAPE) in the backtest; the limit for scaling ahead of time is {:.0} %", mape * 100.0, MAX_MAPE * 100.0)]
+    Refused(ForecastRefusal),
+    #[error("the forecast was off by {:.0} % on average in the backtest; the limit for scaling ahead of time is {:.0} %", mape * 100.0, MAX_MAPE * 100.0)]
     Inaccurate {
         /// The mean absolute percentage error, or the weighted error if the load was ever zero.
         mape: f64,
@@ -205,7 +205,7 @@ pub fn propose(question: &HpaInput<'_>) -> Result<Proposal, NoProposal> {
     }
     let expected =
         expected(&forecast, values, step, &pod, question.replicas, [&current, &proposed], &schedule);
-    let past = Comparison { current: past_current, proposed: past_proposed };
+    let past = ReplayComparison { current: past_current, proposed: past_proposed };
     Ok(Proposal { keep, record, forecast, current, proposed, schedule, needed_now, past, expected })
 }
 
@@ -333,8 +333,8 @@ fn expected(
     replicas: u32,
     [current, proposed]: [&Autoscaler; 2],
     schedule: &[ScheduledMinimum],
-) -> Comparison {
-    let Some(forecast) = forecast else { return Comparison::default() };
+) -> ReplayComparison {
+    let Some(forecast) = forecast else { return ReplayComparison::default() };
     let futures: Vec<Array1<f64>> = (0..FUTURES)
         .map(|i| upper(past.view(), &forecast.quantile((f64::from(i) + 0.5) / f64::from(FUTURES))))
         .collect();
@@ -346,7 +346,7 @@ fn expected(
     // The schedule can only raise `min`, so set `min` to the lowest scheduled value.
     let low = schedule.iter().map(|floor| floor.replicas).min().unwrap_or(proposed.min);
     let scheduled = Autoscaler { min: low.min(proposed.min), ..proposed.clone() };
-    Comparison { current: all(current, &[]), proposed: all(&scheduled, schedule) }
+    ReplayComparison { current: all(current, &[]), proposed: all(&scheduled, schedule) }
 }
 
 #[cfg(test)]

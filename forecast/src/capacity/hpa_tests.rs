@@ -63,7 +63,10 @@ fn an_unpredictable_load_is_left_to_a_reactive_autoscaler_with_the_reason() {
     assert_eq!(told.proposed, current);
     assert!(told.schedule.is_empty());
     let short = Series::new(days(30, 0.0)).every(STEP);
-    assert!(matches!(ask(&short, Some(current)).keep, Some(ReasonToKeep::Refused(Refusal::TooShort { .. }))));
+    assert!(matches!(
+        ask(&short, Some(current)).keep,
+        Some(ReasonToKeep::Refused(ForecastRefusal::TooShort { .. }))
+    ));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::react::condition::answer;
 use crate::rules::Truth;
 use actions::cluster::Cluster;
 use actions::glob;
-use actions::inspection::{Advice, CheckOutcome, Finding};
+use actions::inspection::{Advice, CheckOutcome, InspectionFinding};
 use actions::secret::hide;
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -38,7 +38,7 @@ async fn all(
     cluster: &Cluster,
     inspection: &Inspection,
     now: Timestamp,
-) -> Result<Vec<Finding>, String> {
+) -> Result<Vec<InspectionFinding>, String> {
     let mut found = Vec::new();
     for one in &inspection.checks {
         let InspectionCheck::Holds { condition, nodes, otherwise } = &one.value else { continue };
@@ -75,7 +75,7 @@ async fn look(
     kind: &str,
     name: String,
     now: Timestamp,
-) -> Option<Finding> {
+) -> Option<InspectionFinding> {
     let text = condition_text(condition);
     let advice = Advice {
         severity: FAILS,
@@ -85,7 +85,7 @@ async fn look(
         fix: Cow::Borrowed(""),
         action: None,
     };
-    let finding = Finding {
+    let finding = InspectionFinding {
         advice: Cow::Owned(advice.clone()),
         namespace: None,
         kind: kind.into(),
@@ -99,5 +99,9 @@ async fn look(
         Truth::No => (FAILS, found.why),
         Truth::Unknown => (UNKNOWN, format!("could not be checked: {}", found.why)),
     };
-    Some(Finding { advice: Cow::Owned(Advice { severity, ..advice }), detail: hide(&detail), ..finding })
+    Some(InspectionFinding {
+        advice: Cow::Owned(Advice { severity, ..advice }),
+        detail: hide(&detail),
+        ..finding
+    })
 }

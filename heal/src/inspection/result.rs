@@ -1,6 +1,6 @@
 //! The stored result of a check, with the changes since the previous inspection.
 
-use actions::inspection::{Advice, CheckOutcome, Finding};
+use actions::inspection::{Advice, CheckOutcome, InspectionFinding};
 use jiff::Timestamp;
 use ledger::Accepted;
 use ledger::event::{Fingerprint, Origin};
@@ -52,8 +52,8 @@ pub struct StoredFinding {
 }
 
 impl StoredFinding {
-    pub(super) fn new(cluster: &str, finding: &Finding, since: Timestamp) -> StoredFinding {
-        let Finding { advice, namespace, kind, name, detail } = finding.clone();
+    pub(super) fn new(cluster: &str, finding: &InspectionFinding, since: Timestamp) -> StoredFinding {
+        let InspectionFinding { advice, namespace, kind, name, detail } = finding.clone();
         let place = [("kind", &*kind), ("namespace", namespace.as_deref().unwrap_or("")), ("name", &*name)];
         let id = Fingerprint::new(Origin::Finding, &advice.name, cluster, place);
         StoredFinding { id, namespace, kind, name, detail, since, accepted: None }
@@ -145,7 +145,7 @@ mod tests {
             fix: "".into(),
             action: None,
         };
-        let found = names.iter().map(|name| Finding {
+        let found = names.iter().map(|name| InspectionFinding {
             advice: Cow::Owned(advice.clone()),
             namespace: Some("shop".into()),
             kind: "Pod".into(),

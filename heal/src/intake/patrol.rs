@@ -102,7 +102,7 @@ fn event(finding: Finding, context: IntakeContext<'_>) -> Result<Event, String> 
     let evidence = Evidence { title: "summary".into(), text: summary, link: false };
     Ok(Event {
         id: format!("{node}/{id}"),
-        source: if node.is_empty() { "otlp".into() } else { format!("patrol/{node}") },
+        source: if source.contains_key("node") { format!("patrol/{node}") } else { "otlp".into() },
         origin: Origin::Log,
         name: rule,
         severity,

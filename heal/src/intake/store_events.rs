@@ -6,6 +6,7 @@ use crate::{event::Event, healer::Healer};
 use actions::secret::{HIDDEN, hide, is_secret_name};
 use jiff::Timestamp;
 use ledger::{LedgerError, NewEvent};
+use patrol::escaped::without_colours;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
@@ -56,7 +57,7 @@ pub async fn store_events(
 /// the key of a taint, and the name of a Secret.
 const HARMLESS_LABELS: [&str; 2] = ["key", "secret"];
 
-/// Hides secrets in an event before Petrel stores, logs or shows it.
+/// Hides secrets and removes terminal colours before Petrel stores, logs or shows an event.
 /// The fingerprint does not change, because it was computed from the original labels.
 fn without_secrets(mut event: Event) -> Event {
     for text in [&mut event.id, &mut event.source, &mut event.name] {
@@ -68,6 +69,10 @@ fn without_secrets(mut event: Event) -> Event {
     }
     for evidence in &mut event.evidence {
         evidence.text = hide(&evidence.text);
+    }
+    let evidence = event.evidence.iter_mut().map(|evidence| &mut evidence.text);
+    for text in event.annotations.values_mut().chain(evidence) {
+        *text = without_colours(text).into_owned();
     }
     event
 }
@@ -98,6 +103,20 @@ fn new_event(intake: &str, has_ids: bool, event: Event, now: Timestamp) -> NewEv
 mod tests {
     use super::*;
     use crate::intake::{AllowedClusters, IntakeContext, alertmanager};
+
+    #[test]
+    fn stored_texts_have_no_colours() {
+        let annotations = json!({"summary": "\u{1b}[36mpassword\u{1b}[0m=hunter2"});
+        let alert = json!({
+            "status": "firing", "labels": {"alertname": "Sick"}, "annotations": annotations,
+            "startsAt": "2026-01-01T00:00:00Z",
+        });
+        let body = json!({"version": "4", "alerts": [alert]}).to_string();
+        let received = Timestamp::from_second(1_800_000_000).unwrap();
+        let context = IntakeContext { scope: AllowedClusters::Any(None), received };
+        let event = alertmanager::read(body.as_bytes(), context).unwrap().events.remove(0);
+        assert_eq!(without_secrets(event).annotations["summary"], "password=(hidden)");
+    }
 
     #[test]
     fn times_in_the_future_become_the_time_of_receipt() {

@@ -58,7 +58,7 @@ impl Decider<'_> {
         if incident.end.is_some() || handling.execution.is_some() {
             return HealingDecision::Nothing;
         }
-        if handling.rests.is_some() || incident.active == 0 {
+        if handling.stop_reason.is_some() || incident.active == 0 {
             return HealingDecision::Wait(self.change(handling.clone(), IDLE));
         }
         let mut note = None;
@@ -136,8 +136,8 @@ impl Decider<'_> {
                         None => self.start(execution, breaker, judgement),
                     },
                     Next::Over(_) => {
-                        let rests = Some(format!("rule \"{rule}\" has no steps"));
-                        HealingDecision::Wait(self.change(Handling { rests, ..handling }, IDLE))
+                        let stop_reason = Some(format!("rule \"{rule}\" has no steps"));
+                        HealingDecision::Wait(self.change(Handling { stop_reason, ..handling }, IDLE))
                     }
                 }
             }

@@ -8,8 +8,8 @@ use jiff::Timestamp;
 use ledger::event::{Event, Fingerprint, State};
 use ledger::incident::{Alert, Change, Group, Handling, Incident, STORM_INCIDENTS, assign_to_incident};
 use ledger::{
-    Actor, AlertRow, BatchChanges, BatchKeys, BatchState, HealingEntry, IncidentId, IncidentRow, Result,
-    Ticker, WaitingEvent, Wake,
+    Actor, AlertUpdate, BatchChanges, BatchKeys, BatchState, HealingEntry, IncidentId, IncidentUpdate,
+    Result, Ticker, WaitingEvent, Wake,
 };
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -25,21 +25,12 @@ const POLL: Duration = Duration::from_secs(1);
 
 /// Applies new events until the process stops.
 pub async fn work(healer: Healer) {
-    let owners = Owners::default();
+    let mut fold = EventFold::default();
     let wakes = healer.ledger.wakes();
     let mut ticker = Ticker::new(POLL, &healer.stop).woken_by(wakes, |wake| *wake == Wake::Event, GATHER);
-    let mut settled = Instant::now();
     while ticker.next().await {
         let began = Instant::now();
-        let folded = match healer.ledger.waiting_events(BATCH).await {
-            Ok(waiting) if waiting.is_empty() && settled.elapsed() < POLL => Ok(0),
-            Ok(waiting) => {
-                settled = began;
-                fold_batch(&healer, &owners, waiting, Timestamp::now()).await
-            }
-            Err(error) => Err(error),
-        };
-        match folded {
+        match fold.next_batch(&healer, Timestamp::now).await {
             // More events are waiting. Pause for as long as this batch took, to leave the database
             // time for receiving new events.
             Ok(BATCH) => {
@@ -52,13 +43,26 @@ pub async fn work(healer: Healer) {
     }
 }
 
-/// Applies the next batch of waiting events. Returns how many events it applied.
-/// Returns 0 if another replica is applying events.
-///
-/// Only tests call this function. The server runs [`work`].
-pub async fn fold(healer: &Healer, owners: &Owners, now: Timestamp) -> Result<u32> {
-    let waiting = healer.ledger.waiting_events(BATCH).await?;
-    Box::pin(fold_batch(healer, owners, waiting, now)).await
+/// The state that a replica keeps between two batches.
+#[derive(Default)]
+pub struct EventFold {
+    owners: Owners,
+    last_batch: Option<Instant>,
+}
+
+impl EventFold {
+    /// Applies the next batch of waiting events. Returns how many events it applied.
+    /// Returns 0 if another replica is applying events.
+    pub async fn next_batch(&mut self, healer: &Healer, clock: impl FnOnce() -> Timestamp) -> Result<u32> {
+        let began = Instant::now();
+        let waiting = healer.ledger.waiting_events(BATCH).await?;
+        // An empty batch only ends the flapping of alerts, so one per `POLL` is enough.
+        if waiting.is_empty() && self.last_batch.is_some_and(|last| last.elapsed() < POLL) {
+            return Ok(0);
+        }
+        self.last_batch = Some(began);
+        Box::pin(fold_batch(healer, &self.owners, waiting, clock())).await
+    }
 }
 
 async fn fold_batch(
@@ -104,8 +108,8 @@ fn apply_events(
     draft.settle(now);
     let storms = state.storms.into_iter().collect();
     BatchChanges {
-        alerts: draft.alert_rows(now),
-        incidents: draft.incident_rows(&storms, rooms),
+        alerts: draft.alert_updates(now),
+        incidents: draft.incident_updates(&storms, rooms),
         entries: draft.entries(),
     }
 }
@@ -180,10 +184,10 @@ impl FoldBatch {
         }
     }
 
-    fn alert_rows(&self, now: Timestamp) -> Vec<AlertRow> {
+    fn alert_updates(&self, now: Timestamp) -> Vec<AlertUpdate> {
         let row = |(fingerprint, changed): (&Fingerprint, &ChangedAlert)| {
             let alert = self.alerts.get(fingerprint)?;
-            Some(AlertRow {
+            Some(AlertUpdate {
                 alert: alert.clone(),
                 settle_at: alert.settles_at(),
                 began_at: changed.has_begun.then_some(now),
@@ -193,7 +197,7 @@ impl FoldBatch {
         self.changed_alerts.iter().filter_map(row).collect()
     }
 
-    fn incident_rows(&self, storms: &BTreeSet<String>, rooms: &Rooms) -> Vec<IncidentRow> {
+    fn incident_updates(&self, storms: &BTreeSet<String>, rooms: &Rooms) -> Vec<IncidentUpdate> {
         let mut opened_in: HashMap<Option<&str>, usize> = HashMap::new();
         for incident in self.opened.keys().filter_map(|id| self.incidents.get(id)) {
             *opened_in.entry(incident.group.cluster()).or_default() += 1;
@@ -206,7 +210,7 @@ impl FoldBatch {
             let is_storm = cluster.is_some_and(|cluster| storms.contains(cluster))
                 || opened_in.get(&cluster).copied() >= Some(STORM_INCIDENTS);
             let evidence = opened.map(|event| event.evidence.clone()).unwrap_or_default();
-            Some(IncidentRow {
+            Some(IncidentUpdate {
                 incident: incident.clone(),
                 handling: Handling { evidence, event: opened.cloned(), ..Handling::default() },
                 shown: if opened.is_some() && !is_storm { rooms.of(cluster) } else { Vec::new() },

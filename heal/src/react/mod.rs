@@ -28,8 +28,7 @@ mod storm;
 mod update;
 
 pub use notice::HealingNotice;
-pub use owners::Owners;
-pub use step::{incident_of, rule_of};
+pub use step::incident_of;
 
 use crate::Healer;
 use ledger::supervise;

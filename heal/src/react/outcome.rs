@@ -244,12 +244,12 @@ fn conclude(
     let rule = &execution.rule;
     handling.execution = None;
     if !execution.heals() {
-        handling.rests = Some(format!("rule \"{rule}\" has notified people"));
+        handling.stop_reason = Some(format!("rule \"{rule}\" has notified people"));
         return HealingChange::new(state.incident, handling, now);
     }
     if result == HealingResult::NotDone {
         // Do not ask people again about the same incident after they have denied a request.
-        handling.rests =
+        handling.stop_reason =
             Some(handling.note.clone().unwrap_or_else(|| "the request was not carried out".into()));
     }
     let before = state.breaker(rule);

@@ -81,7 +81,7 @@ fn apply(
     // A rule that was denied or stopped may ask again after a hand-back.
     let last = incident.healings.last().and_then(|healing| healing.result);
     if *intervention == Intervention::HandBack && last == Some(HealingResult::NotDone) {
-        handling.rests = None;
+        handling.stop_reason = None;
     }
     let did = match intervention {
         Intervention::TakeOver => "took over".into(),

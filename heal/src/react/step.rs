@@ -12,15 +12,12 @@ use crate::rules::{Proposed, Truth};
 use actions::gate::Submitted;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Ask, Asks, Decided, Decision, IncidentId, LedgerError, Request, RequestId, RequestOrigin, RequestState,
-    RequestView, Result, Run, Target, WaitingIncident,
+    Ask, Decided, Decision, IncidentId, LedgerError, QuestionKind, Request, RequestId, RequestOrigin,
+    RequestState, RequestView, Result, Run, Target, WaitingIncident,
 };
 
 /// Time between two evaluations of `verify`.
 const VERIFY_EVERY: SignedDuration = SignedDuration::from_secs(2);
-/// Precedes the name of the rule in the reason of a request. Do not change the text, because
-/// [`rule_of`] reads stored requests.
-const BEFORE_RULE: &str = ", rule \"";
 
 /// Runs the current step.
 /// `is_new` means that the rule has just started, so its request cannot exist yet.
@@ -86,16 +83,13 @@ async fn submit(
     let (id, actor) = (incident.id, actor_of(incident));
     let name = incident.names.first().map_or("", String::as_str);
     let note = if note.is_empty() { String::new() } else { format!(" ({note})") };
-    let why = format!(
-        "incident {}: {name} at {}{BEFORE_RULE}{}\"{note}",
-        id.short(),
-        incident.group,
-        execution.rule
-    );
+    let why =
+        format!("incident {}: {name} at {}, rule \"{}\"{note}", id.short(), incident.group, execution.rule);
     let ask = Ask {
         line: asked.line,
         parameters: asked.parameters,
         why: Some(why),
+        healing_rule: Some(execution.rule.clone()),
         with_person: execution.with_person.clone().or_else(stormy),
         ..Ask::new(format!("incident:{id}:{request}"), actor, asked.action, asked.target)
     };
@@ -125,12 +119,6 @@ pub fn incident_of(request: &Request) -> Option<IncidentId> {
     key.split_once(':')?.0.parse().ok()
 }
 
-/// Returns the name of the rule that submitted this request, as the request's reason states it.
-pub fn rule_of(request: &Request) -> Option<&str> {
-    let why = request.ask.why.as_deref().filter(|_| request.ask.actor.is_alert())?;
-    Some(why.rsplit_once(BEFORE_RULE)?.1.split_once('"')?.0)
-}
-
 /// Records the current state of the step's request.
 async fn follow(
     healer: &Healer,
@@ -142,14 +130,14 @@ async fn follow(
     let request = &view.request;
     let question = view.run.as_ref().and_then(Run::asks);
     let stuck = question.and_then(|question| match &question.asks {
-        Asks::Failure { why } | Asks::Denied { why } => Some(why.clone()),
+        QuestionKind::Failure { why } | QuestionKind::Denied { why } => Some(why.clone()),
         _ => None,
     });
     let end = match request.state {
         RequestState::Succeeded if request.has_succeeded => StepEnd::Done,
         RequestState::Succeeded => StepEnd::Failed,
         // A drill always ends with a rollback, so its rollback counts as a success.
-        RequestState::RolledBack if request.plan.fault().is_some() => StepEnd::Done,
+        RequestState::RolledBack if request.plan.is_drill() => StepEnd::Done,
         RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => StepEnd::Failed,
         // A temporary change counts as done once it is verified and in effect. The rule does not
         // wait for its end.

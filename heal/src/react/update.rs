@@ -74,7 +74,7 @@ fn history(incident: &Incident) -> Vec<String> {
             Some(HealingResult::NotDone) if healing.is_partial => "stopped before its last step",
             Some(HealingResult::NotDone) => "was not done",
         };
-        let at = healing.asked.strftime("%H:%M:%S");
+        let at = healing.asked.strftime("%H:%M:%S UTC");
         format!("{at} {}: {result}", healing.words())
     };
     incident.healings.iter().map(line).collect()

@@ -16,7 +16,7 @@ pub struct ManualRequest {
     /// The parameters, as stored in the request.
     pub parameters: Value,
     pub target: Target,
-    /// When and by whom the request was made, such as `09:31 ann`.
+    /// When and by whom the request was made, such as `09:31 UTC ann`.
     pub by: String,
     /// The command, such as `scale deploy/checkout 6`.
     pub line: String,

@@ -53,7 +53,7 @@ fn mistakes_in_log_rules_are_explained() {
         ("log \"a\" { where app == \"x\" match \"a\" }", "a log has no `app`"),
         ("log \"a\" { find \"a\" }", "a log rule has no `find`"),
         ("log \"a\" { match \"a\" }\nlog \"a\" { match \"b\" }", "there are two log rules \"a\""),
-        ("log \"NewErrorMessage\" { match \"a\" }", "`NewErrorMessage` is reserved for findings"),
+        ("log \"NewErrorMessage\" { match \"a\" }", "the name `NewErrorMessage` is reserved for findings"),
         ("log \"a\" { match \"a\"", "expected `}`"),
     ] {
         let found: Vec<String> = problems(source).into_iter().map(|problem| problem.message).collect();

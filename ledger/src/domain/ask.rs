@@ -15,6 +15,9 @@ pub struct Ask {
     /// The person's groups that come only from the identity provider. The request keeps a copy,
     /// because the person's session can end before the run starts. Never show these groups.
     pub oidc_groups: Vec<String>,
+    /// The name of the healing rule that made the request. `None` also if an earlier version of
+    /// Petrel stored the request.
+    pub healing_rule: Option<String>,
     /// The chat room that shows the card first. `None` for the API.
     pub place: Option<Place>,
     /// The command as the person typed it.
@@ -42,12 +45,23 @@ impl Ask {
         self.parameters["started_by"].as_str()
     }
 
+    /// Returns true if both ask for the same change. Ignores the requester and the reason.
+    /// The caller must compare the targets, because only planning resolves them.
+    pub fn is_same_change(&self, other: &Ask) -> bool {
+        self.action == other.action
+            && self.parameters == other.parameters
+            && self.not_before == other.not_before
+            && self.break_glass == other.break_glass
+            && self.dry_run == other.dry_run
+    }
+
     /// Creates an `Ask` without options. The gate later sets the person behind the actor.
     pub fn new(key: String, actor: Actor, action: &str, target: Target) -> Ask {
         Ask {
             key,
             person: Person(actor.to_string()),
             oidc_groups: Vec::new(),
+            healing_rule: None,
             actor,
             place: None,
             line: String::new(),

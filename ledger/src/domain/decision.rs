@@ -37,6 +37,7 @@ pub enum Decision {
 /// The reason of a refusal that demands a pull request. Do not change the text, because Petrel
 /// recognises stored decisions by it.
 const NEEDS_PULL_REQUEST: &str = "This change must be made in the manifests. Open a pull request for it.";
+/// The reason of a refusal that demands `--why`. Do not change this text either.
 const NEEDS_WHY: &str = "This needs a reason: add --why \"...\".";
 
 impl Decision {
@@ -90,7 +91,29 @@ pub enum Refusal {
     /// The clicked card shows an earlier question of the run.
     Answered,
     NoSuchRequest,
-    /// Any other refusal by the policy or a limit.
+    /// The run is not waiting for this answer.
+    NotAsked,
+    /// The policy demands a reason (`--why`).
+    NeedsWhy,
+    /// The idempotency key belongs to a different command.
+    KeyReused,
+    /// The request has a vote that Petrel did not sign.
+    ForgedVote,
+    /// The AI agent has made too many requests.
+    RateLimit {
+        requests_per_hour: u32,
+    },
+    /// The vote would start the run, but a concurrency limit is reached. The vote does not count.
+    CapReached {
+        cap: String,
+        at_once: u32,
+        running: u32,
+    },
+    /// The input is invalid. For example, a text is too long.
+    Invalid {
+        reason: String,
+    },
+    /// Any other refusal by the policy.
     Policy {
         /// The reason of the refusal, and what the person can do next.
         reason: String,
@@ -98,9 +121,9 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// Whether this is the refusal of [`Decision::missing_why`].
-    pub fn needs_why(&self) -> bool {
-        matches!(self, Refusal::Policy { reason } if reason == NEEDS_WHY)
+    /// Converts the reason of a [`Decision::Refuse`], which is stored as text.
+    pub fn from_decision(reason: String) -> Refusal {
+        if reason == NEEDS_WHY { Refusal::NeedsWhy } else { Refusal::Policy { reason } }
     }
 }
 
@@ -126,7 +149,29 @@ impl fmt::Display for Refusal {
                 write!(f, "This question has been answered. The card shows the current state.")
             }
             Refusal::NoSuchRequest => write!(f, "There is no such request. `requests` lists the open ones."),
-            Refusal::Policy { reason } => f.write_str(reason),
+            Refusal::NotAsked => f.write_str(
+                "This request is not waiting for that answer. Its card shows the current state. To stop \
+                 an open request, use `cancel`.",
+            ),
+            Refusal::NeedsWhy => f.write_str(NEEDS_WHY),
+            Refusal::KeyReused => f.write_str(
+                "This Idempotency-Key belongs to a different command. Use a new key for each one.",
+            ),
+            Refusal::ForgedVote => f.write_str(
+                "Somebody wrote a vote on this request directly into the database, so it cannot be \
+                 approved. Cancel the request, tell the administrators of Petrel, and request the change \
+                 again.",
+            ),
+            Refusal::RateLimit { requests_per_hour } => write!(
+                f,
+                "An agent may make {requests_per_hour} requests per hour. Ask a person if this cannot wait."
+            ),
+            Refusal::CapReached { cap, at_once, running } => write!(
+                f,
+                "The cap \"{cap}\" allows {at_once} running requests, and {running} are running. Approve \
+                 again when one has ended."
+            ),
+            Refusal::Invalid { reason } | Refusal::Policy { reason } => f.write_str(reason),
         }
     }
 }

@@ -52,18 +52,14 @@ pub struct BlastRadius {
     /// Seconds until a GitOps tool will have reverted the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverted_in_s: Option<u32>,
+    /// Whether pods were already failing when Petrel made the plan.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_failing: bool,
 }
 
 impl BlastRadius {
     /// The label of the fact that contains the number of changed objects, such as `100 Nodes`.
     pub const OBJECTS: &str = "Objects";
-    /// The beginning of the note about pods that fail before the change.
-    pub const ALREADY_FAILING: &str = "pods are already failing";
-
-    /// Whether pods were already failing when Petrel made the plan.
-    pub fn was_failing(&self) -> bool {
-        self.notes.iter().any(|note| note.starts_with(BlastRadius::ALREADY_FAILING))
-    }
 
     /// The number of changed pods as a percentage of the pods before. Can exceed 100. Returns 0 if
     /// the workload had no pods.

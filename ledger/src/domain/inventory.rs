@@ -152,12 +152,39 @@ pub enum ChangedField {
     Annotation,
 }
 
+// Versions store their differences as text, and `ChangedField::of` reads that text. So do not
+// change these separators.
+const BEFORE_CHANGE: &str = ": ";
+const BEFORE_OWNER: &str = " of ";
+
+/// Describes one difference, such as `image of app: web:1 → web:2`.
+fn difference(path: &[&str], change: &str) -> String {
+    format!("{}{BEFORE_CHANGE}{change}", words(path))
+}
+
+/// Describes the path of a field: `image of app` for `spec.template.spec.containers.app.image`, and
+/// `LOG_LEVEL` for `data.LOG_LEVEL`.
+fn words(path: &[&str]) -> String {
+    const OUTER: [&str; 8] =
+        ["spec", "template", "jobTemplate", "containers", "initContainers", "metadata", "data", "env"];
+    let mut parts: Vec<&str> = path.iter().copied().filter(|part| !OUTER.contains(part)).collect();
+    // For an environment variable, leave out `value`, the last part of the path.
+    if parts.len() > 1 && parts.last() == Some(&"value") {
+        parts.pop();
+    }
+    match parts[..] {
+        [] => path.last().copied().unwrap_or("configuration").into(),
+        [one] => one.into(),
+        [first, ref rest @ ..] => format!("{}{BEFORE_OWNER}{first}", rest.join(".")),
+    }
+}
+
 impl ChangedField {
     /// Classifies a difference by the name of its field. Ignores the values, because they can
     /// contain any word.
     pub fn of(difference: &str) -> ChangedField {
-        let field = difference.split(": ").next().unwrap_or_default();
-        match field.split_once(" of ").unwrap_or((field, field)) {
+        let field = difference.split(BEFORE_CHANGE).next().unwrap_or_default();
+        match field.split_once(BEFORE_OWNER).unwrap_or((field, field)) {
             (_, "annotations") => ChangedField::Annotation,
             ("image", _) => ChangedField::Image,
             ("replicas", "replicas") => ChangedField::Replicas,
@@ -221,32 +248,15 @@ fn compare<'a>(path: &mut Vec<&'a str>, before: &'a Value, after: &'a Value, fou
                 path.pop();
             }
             if found.is_empty() {
-                found.push(format!("{}: another order", words(path)));
+                found.push(difference(path, "another order"));
             }
         }
-        _ => found.push(format!("{}: {} → {}", words(path), short(before), short(after))),
+        _ => found.push(difference(path, &format!("{} → {}", short(before), short(after)))),
     }
 }
 
 fn is_named(list: &[Value]) -> bool {
     list.iter().all(|item| item["name"].is_string())
-}
-
-/// Describes the path of a field: `image of app` for `spec.template.spec.containers.app.image`, and
-/// `LOG_LEVEL` for `data.LOG_LEVEL`.
-fn words(path: &[&str]) -> String {
-    const OUTER: [&str; 8] =
-        ["spec", "template", "jobTemplate", "containers", "initContainers", "metadata", "data", "env"];
-    let mut parts: Vec<&str> = path.iter().copied().filter(|part| !OUTER.contains(part)).collect();
-    // For an environment variable, leave out `value`, the last part of the path.
-    if parts.len() > 1 && parts.last() == Some(&"value") {
-        parts.pop();
-    }
-    match parts[..] {
-        [] => path.last().copied().unwrap_or("configuration").into(),
-        [one] => one.into(),
-        [first, ref rest @ ..] => format!("{} of {first}", rest.join(".")),
-    }
 }
 
 fn short(value: &Value) -> String {

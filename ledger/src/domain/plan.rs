@@ -94,13 +94,18 @@ pub type MaskedPlan = Plan<MaskedStep>;
 
 /// The parts of a plan that are stored unencrypted.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Shown {
+pub struct MaskedPlanWithDigest {
     pub plan: MaskedPlan,
     /// The digest of the full plan, including its secrets.
     pub digest: Digest,
 }
 
 impl<S> Plan<S> {
+    /// Whether the plan injects a fault on purpose.
+    pub fn is_drill(&self) -> bool {
+        self.fault().is_some()
+    }
+
     /// For a drill, returns the condition that is true when somebody has repaired the fault.
     pub fn fault(&self) -> Option<&Condition> {
         self.verify.conditions.iter().find(|condition| matches!(condition, Condition::Changed { .. }))
@@ -218,7 +223,7 @@ impl<S: AsRef<Step>> Plan<S> {
 impl Plan {
     /// Returns the parts of the plan that may be stored unencrypted. `hide` replaces the secrets in
     /// a JSON value and keeps its structure.
-    pub fn shown(&self, keys: &Keys, hide: impl Fn(&mut Value)) -> Shown {
+    pub fn shown(&self, keys: &Keys, hide: impl Fn(&mut Value)) -> MaskedPlanWithDigest {
         let mask = Mask(&hide);
         let step = |step: &Step| MaskedStep(mask.step(step));
         let plan = MaskedPlan {
@@ -239,7 +244,7 @@ impl Plan {
                 within_s: self.verify.within_s,
             },
         };
-        Shown { plan, digest: self.digest(keys) }
+        MaskedPlanWithDigest { plan, digest: self.digest(keys) }
     }
 
     /// Returns the digest that an approval is bound to (G3). It covers the target, the steps, the

@@ -10,16 +10,16 @@ use std::collections::BTreeSet;
 /// A question that a started run waits for. People answer it on the card.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RunQuestion {
-    /// Index of the step that asks. For [`Asks::Overwrite`], it is an undo step.
+    /// Index of the step that asks. For [`QuestionKind::Overwrite`], it is an undo step.
     pub step: u32,
     #[serde(flatten)]
-    pub asks: Asks,
+    pub asks: QuestionKind,
     pub asked_at: Timestamp,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "asks", rename_all = "kebab-case")]
-pub enum Asks {
+pub enum QuestionKind {
     /// Asks for the approval of the remaining steps.
     Approval {
         /// If it names no groups, one approval is enough.
@@ -74,11 +74,11 @@ impl RunQuestion {
     /// Returns the possible answers. Cards show a button for each.
     pub fn choices<S: AsRef<Step>>(&self, plan: &Plan<S>, steps: &[StepRecord]) -> Vec<RunChoice> {
         match &self.asks {
-            Asks::Approval { .. } => vec![RunChoice::Approve, RunChoice::Deny],
-            Asks::Paused { .. } => vec![RunChoice::Retry],
-            Asks::Denied { .. } => vec![RunChoice::Undo],
-            Asks::Overwrite { .. } => vec![RunChoice::Undo, RunChoice::Skip],
-            Asks::Failure { .. } => {
+            QuestionKind::Approval { .. } => vec![RunChoice::Approve, RunChoice::Deny],
+            QuestionKind::Paused { .. } => vec![RunChoice::Retry],
+            QuestionKind::Denied { .. } => vec![RunChoice::Undo],
+            QuestionKind::Overwrite { .. } => vec![RunChoice::Undo, RunChoice::Skip],
+            QuestionKind::Failure { .. } => {
                 let asked = plan.steps.get(self.step as usize).map(AsRef::as_ref);
                 let mut choices = vec![RunChoice::Retry];
                 // People cannot skip a step that asks for approval.
@@ -97,9 +97,11 @@ impl RunQuestion {
     /// only stop the run, undo it or follow the approved plan never need a passkey.
     pub fn needs_passkey(&self, decision: &Decision) -> Option<RunChoice> {
         let choice = match self.asks {
-            Asks::Approval { .. } => RunChoice::Approve,
-            Asks::Failure { .. } => RunChoice::Skip,
-            Asks::Denied { .. } | Asks::Overwrite { .. } | Asks::Paused { .. } => return None,
+            QuestionKind::Approval { .. } => RunChoice::Approve,
+            QuestionKind::Failure { .. } => RunChoice::Skip,
+            QuestionKind::Denied { .. } | QuestionKind::Overwrite { .. } | QuestionKind::Paused { .. } => {
+                return None;
+            }
         };
         matches!(decision, Decision::Needs { quorum, .. } if quorum.passkey).then_some(choice)
     }
@@ -108,7 +110,7 @@ impl RunQuestion {
     /// Approvals are counted like votes. `given` must be sorted oldest first.
     pub fn settled(&self, requester: &Person, given: &[GivenChoice]) -> Option<GivenChoice> {
         let quorum = match &self.asks {
-            Asks::Approval { quorum, .. } if !quorum.groups.is_empty() => quorum,
+            QuestionKind::Approval { quorum, .. } if !quorum.groups.is_empty() => quorum,
             _ => return given.first().cloned(),
         };
         let mut people = BTreeSet::new();
@@ -142,14 +144,14 @@ mod tests {
         }
     }
 
-    fn question(asks: Asks) -> RunQuestion {
+    fn question(asks: QuestionKind) -> RunQuestion {
         RunQuestion { step: 1, asks, asked_at: NOW }
     }
 
     #[test]
     fn an_approval_needs_enough_entitled_people_other_than_the_requester() {
         let quorum = testing::quorum(2);
-        let question = question(Asks::Approval { quorum, show: Value::Null });
+        let question = question(QuestionKind::Approval { quorum, show: Value::Null });
         let ann = Person("ann".into());
         let settled = |given: &[GivenChoice]| question.settled(&ann, given).map(|given| given.person.0);
         let bob = given("bob", "sre", RunChoice::Approve);
@@ -161,7 +163,7 @@ mod tests {
 
     #[test]
     fn the_first_answer_about_a_failed_step_counts() {
-        let question = question(Asks::Failure { why: "no answer".into() });
+        let question = question(QuestionKind::Failure { why: "no answer".into() });
         let all = [given("ann", "sre", RunChoice::Retry), given("bob", "sre", RunChoice::Skip)];
         assert_eq!(question.settled(&Person("ann".into()), &all), Some(all[0].clone()));
         assert_eq!(question.settled(&Person("ann".into()), &[]), None);
@@ -180,7 +182,7 @@ mod tests {
             ended_at: None,
         };
         let mut plan = testing::shown(&testing::plan("checkout")).plan;
-        let question = question(Asks::Failure { why: "no answer".into() });
+        let question = question(QuestionKind::Failure { why: "no answer".into() });
         let choices = |plan: &MaskedPlan, steps: &[StepRecord]| question.choices(plan, steps);
         let failed = [record(0, StepState::Done), record(1, StepState::Failed)];
 
@@ -201,9 +203,9 @@ mod tests {
     #[test]
     fn a_question_is_read_as_it_is_written_and_each_has_its_own_digest() {
         let all = [
-            question(Asks::Failure { why: "no answer".into() }),
-            question(Asks::Paused { by: RequestId::new() }),
-            question(Asks::Approval { quorum: testing::quorum(1), show: json!({"brokers": [3]}) }),
+            question(QuestionKind::Failure { why: "no answer".into() }),
+            question(QuestionKind::Paused { by: RequestId::new() }),
+            question(QuestionKind::Approval { quorum: testing::quorum(1), show: json!({"brokers": [3]}) }),
         ];
         for question in &all {
             let text = serde_json::to_string(question).unwrap();

@@ -1,8 +1,8 @@
 //! A request for one action, as a state machine that consumes and returns values.
 
 use crate::{
-    Actor, Ask, Decision, Digest, MaskedPlan, Person, Refusal, RequestId, Shown, Tally, Verdict, Vote, Wait,
-    tally,
+    Actor, Ask, Decision, Digest, MaskedPlan, MaskedPlanWithDigest, Person, Refusal, RequestId, Tally,
+    Verdict, Vote, Wait, tally,
 };
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -63,6 +63,8 @@ impl RequestState {
     /// Returns the state as people read it. The API, metrics and the database use `as_str`.
     pub fn word(self) -> &'static str {
         match self {
+            RequestState::Planned => "dry run",
+            RequestState::Awaiting => "needs approval",
             // Say "undone", because people would confuse "rolled back" with the action `rollback`.
             RequestState::RolledBack => "undone",
             state => state.as_str(),
@@ -128,7 +130,7 @@ pub enum Ended {
     /// Somebody cancelled the run. The text lists which steps were done.
     Cancelled(String),
     /// The run failed in a way that cards explain. The text is the full report.
-    With(RunFailure, String),
+    FailedWith(RunFailure, String),
 }
 
 /// A failure that needs other advice than the state of its request suggests.
@@ -168,7 +170,7 @@ impl Request {
     pub fn new(
         id: RequestId,
         ask: Ask,
-        Shown { plan, digest }: Shown,
+        MaskedPlanWithDigest { plan, digest }: MaskedPlanWithDigest,
         decision: Decision,
         policy: String,
         now: Timestamp,
@@ -352,7 +354,7 @@ impl Request {
     /// longer count (G3). Refuses cancelled requests.
     pub fn replan(
         self,
-        Shown { plan, digest }: Shown,
+        MaskedPlanWithDigest { plan, digest }: MaskedPlanWithDigest,
         decision: Decision,
         policy: String,
         now: Timestamp,
@@ -377,41 +379,30 @@ impl Request {
 
     /// Ends the request with the result of its run. Only a verified run can succeed.
     pub fn end(self, ended: Ended, now: Timestamp) -> Result<Request, Refusal> {
-        let (state, note) = match (self.state, ended) {
-            (RequestState::Verifying, Ended::Succeeded) => {
-                let is_external = self.plan.steps.is_empty();
-                (
-                    RequestState::Succeeded,
-                    if is_external { "the external change can go ahead" } else { "done and verified" }.into(),
-                )
-            }
-            (RequestState::Verifying, Ended::SucceededExcept(what)) => {
-                (RequestState::Succeeded, format!("done and verified, except for {what}"))
-            }
-            (RequestState::Running | RequestState::Verifying, Ended::Failed(note)) => {
-                (RequestState::Failed, note)
-            }
-            (RequestState::Running | RequestState::Verifying, Ended::RolledBack(note)) => {
-                (RequestState::RolledBack, note)
-            }
-            (RequestState::Running | RequestState::Verifying, Ended::Unknown(note)) => {
-                (RequestState::Unknown, note)
-            }
-            (RequestState::Running | RequestState::Verifying, Ended::Cancelled(note)) => {
-                (RequestState::Cancelled, note)
-            }
-            (RequestState::Running | RequestState::Verifying, Ended::With(failure, note)) => {
-                return Ok(Request {
-                    failure: Some(failure),
-                    ..self.with_state(failure.state(), Some(note), now)
-                });
-            }
-            _ => return Err(self.too_late_refusal(now)),
+        let has_succeeded = matches!(ended, Ended::Succeeded | Ended::SucceededExcept(_));
+        let may_end = match self.state {
+            RequestState::Verifying => true,
+            RequestState::Running => !has_succeeded,
+            _ => false,
         };
-        Ok(Request {
-            has_succeeded: state == RequestState::Succeeded,
-            ..self.with_state(state, Some(note), now)
-        })
+        if !may_end {
+            return Err(self.too_late_refusal(now));
+        }
+        let (state, note, failure) = match ended {
+            Ended::Succeeded if self.plan.steps.is_empty() => {
+                (RequestState::Succeeded, "the external change can go ahead".into(), None)
+            }
+            Ended::Succeeded => (RequestState::Succeeded, "done and verified".into(), None),
+            Ended::SucceededExcept(what) => {
+                (RequestState::Succeeded, format!("done and verified, except for {what}"), None)
+            }
+            Ended::Failed(note) => (RequestState::Failed, note, None),
+            Ended::RolledBack(note) => (RequestState::RolledBack, note, None),
+            Ended::Unknown(note) => (RequestState::Unknown, note, None),
+            Ended::Cancelled(note) => (RequestState::Cancelled, note, None),
+            Ended::FailedWith(failure, note) => (failure.state(), note, Some(failure)),
+        };
+        Ok(Request { has_succeeded, failure, ..self.with_state(state, Some(note), now) })
     }
 
     /// Applies the policy's decision on the current plan.
@@ -462,6 +453,7 @@ impl Request {
             RequestState::Running | RequestState::Verifying if self.cancel.is_some() => {
                 format!("already {note}, {when}; it stops at the next safe point")
             }
+            RequestState::Planned => "this dry run has already ended, and changed nothing".into(),
             RequestState::Running => format!("it started {when}"),
             RequestState::Verifying => format!("all its steps were done {when}"),
             RequestState::Succeeded => format!("it succeeded {when}"),

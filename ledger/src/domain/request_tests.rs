@@ -39,7 +39,9 @@ fn policy_decides_the_first_state_of_a_request() {
     assert_eq!((awaiting().state, awaiting().expires_at), (RequestState::Awaiting, Some(at(600))));
     let ask = Ask { dry_run: true, ..testing::ask("checkout") };
     let dry = Request::new(RequestId::new(), ask, shown(&plan()), allow(), "p".into(), NOW);
-    assert_eq!(dry.state, RequestState::Planned);
+    assert_eq!((dry.state, dry.state.word()), (RequestState::Planned, "dry run"));
+    let refusal = dry.clone().cancel(&bob(), None, None, NOW).unwrap_err();
+    assert_eq!(refusal.to_string(), "Too late: this dry run has already ended, and changed nothing.");
     assert!(dry.start(NOW).is_err());
 }
 

@@ -4,9 +4,6 @@ use crate::{Phase, RequestId, RunId, RunQuestion};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// The start of [`Run::progress`] while an undo keeps failing. Cards and gauges test for it.
-pub const NOT_UNDONE_YET: &str = "Not undone yet";
-
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Run {
     pub id: RunId,
@@ -25,6 +22,9 @@ pub struct Run {
     pub undo_because: Option<String>,
     /// The kind of that reason. `None` also if an earlier version of Petrel started the undo.
     pub undo_cause: Option<UndoCause>,
+    /// Whether the undo of a temporary change or a drill keeps failing. [`Run::progress`] says why.
+    #[serde(default)]
+    pub undo_is_late: bool,
     /// The last line of progress, such as `4 of 6 pods ready`. Cards compute the percentage from
     /// it.
     pub progress: Option<String>,

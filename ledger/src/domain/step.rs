@@ -1,6 +1,6 @@
 //! Steps: the single changes that a plan makes to a cluster.
 
-use crate::{Condition, Formula, LiveValues, ObjectRef, Read, placeholders, with_known};
+use crate::{Condition, Formula, LiveValues, ObjectRef, Read, is_placeholder, placeholders, with_known};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -196,6 +196,23 @@ impl Step {
         }
     }
 
+    /// Whether the step patches `spec.replicas` of its object, or replaces the whole spec.
+    pub fn sets_replicas(&self) -> bool {
+        match self {
+            Step::Subresource { name, .. } => name == "scale",
+            Step::Patch { kind: PatchKind::Json, body, .. } => {
+                body.as_array().into_iter().flatten().any(|operation| {
+                    operation["op"] != "test"
+                        && matches!(operation["path"].as_str(), Some("" | "/spec" | "/spec/replicas"))
+                })
+            }
+            Step::Patch { body, .. } => {
+                body.get("spec").is_some_and(|spec| spec.get("replicas").is_some() || is_placeholder(spec))
+            }
+            _ => false,
+        }
+    }
+
     /// Whether this undo step reverts the change of the step `done`.
     pub(super) fn takes_back(&self, done: &Step) -> bool {
         match (self, done) {
@@ -304,4 +321,41 @@ pub enum PatchKind {
     Apply,
     /// JSON patch (RFC 6902): the body is a list of operations.
     Json,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::placeholder;
+    use serde_json::json;
+
+    #[test]
+    fn only_a_write_of_the_field_sets_replicas() {
+        let object = || ObjectRef::new("apps/v1", "Deployment", Some("shop"), "web");
+        let merge = |body: Value| Step::Patch { object: object(), kind: PatchKind::Merge, body };
+        let operation = |op: &str, path: &str| {
+            let body = json!([{"op": op, "path": path, "value": "replicas"}]);
+            Step::Patch { object: object(), kind: PatchKind::Json, body }
+        };
+        let subresource = |name: &str| {
+            let body = json!({name: {"replicas": 3}});
+            Step::Subresource { object: object(), name: name.into(), kind: PatchKind::Merge, body }
+        };
+        let containers = json!([{"name": "app", "image": "shop/replicas:1"}]);
+        for (step, expected) in [
+            (merge(json!({"spec": {"replicas": 3}})), true),
+            (merge(json!({"spec": {"replicas": null}})), true),
+            (merge(json!({"spec": placeholder(&Formula::Name("spec".into()))})), true),
+            (merge(json!({"spec": {"template": {"spec": {"containers": containers}}}})), false),
+            (merge(json!({"metadata": {"annotations": {"replicas": "3"}}})), false),
+            (operation("replace", "/spec/replicas"), true),
+            (operation("replace", "/spec"), true),
+            (operation("test", "/spec/replicas"), false),
+            (operation("add", "/metadata/annotations/replicas"), false),
+            (subresource("scale"), true),
+            (subresource("status"), false),
+        ] {
+            assert_eq!(step.sets_replicas(), expected, "{step:?}");
+        }
+    }
 }

@@ -16,7 +16,7 @@ pub(super) async fn lock_request(
         id.0
     );
     let row = query.fetch_optional(tx).await.map_err(sql("lock a request"))?;
-    Ok(row.and_then(|row| ledger.request(&row)))
+    Ok(row.and_then(|row| ledger.parse_signed_request(&row)))
 }
 
 /// A locked run whose steps the worker may write.
@@ -40,7 +40,6 @@ pub(super) async fn lock_run(tx: &mut PgConnection, fence: &Fence) -> Result<Loc
 }
 
 /// A run and its request, both locked.
-#[expect(clippy::large_enum_variant, reason = "values are short-lived, so their size does not matter")]
 pub(super) enum Locked {
     Held {
         run: Run,
@@ -69,7 +68,7 @@ pub(super) async fn lock_run_and_request(
     let row = query.fetch_optional(tx).await.map_err(sql("check a lease"))?;
     let row = row.ok_or(LedgerError::Fenced(fence.run))?;
     let request = ledger
-        .request(&row.request)
+        .parse_signed_request(&row.request)
         .ok_or_else(|| corrupt("continue a run", "Petrel did not sign its request"))?;
     Ok(match row.runner {
         Some(runner) => Locked::Held { run: read(&row.run)?, request, runner },

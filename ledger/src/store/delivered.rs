@@ -6,10 +6,10 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// Minimum time between two edits of a card.
-pub const CARD_RESTS: Duration = Duration::from_millis(250);
+pub const CARD_EDIT_DELAY: Duration = Duration::from_millis(250);
 /// Minimum time between the first message about an incident and its first edit. Rules and evidence
 /// change the card several times within the first seconds.
-const NEW_INCIDENT_RESTS: Duration = Duration::from_secs(2);
+const NEW_INCIDENT_EDIT_DELAY: Duration = Duration::from_secs(2);
 
 impl Ledger {
     /// Stores the delivered version and the platform's message id. If the card has changed in the
@@ -30,9 +30,9 @@ impl Ledger {
         message: &str,
         instead: Option<&Value>,
     ) -> Result<bool> {
-        let rests = match (&delivery.subject, &delivery.message) {
-            (CardSubject::Incident(_), None) => NEW_INCIDENT_RESTS,
-            _ => CARD_RESTS,
+        let edit_delay = match (&delivery.subject, &delivery.message) {
+            (CardSubject::Incident(_), None) => NEW_INCIDENT_EDIT_DELAY,
+            _ => CARD_EDIT_DELAY,
         };
         let query = sqlx::query_scalar!(
             "/* outbox.delivered */ with done as (
@@ -49,7 +49,7 @@ impl Ledger {
             delivery.version,
             message,
             instead.map(Value::to_string),
-            rests.as_secs_f64()
+            edit_delay.as_secs_f64()
         );
         let card = query.fetch_optional(&self.pool).await.map_err(sql("mark a card delivered"))?;
         Ok(card.is_some())

@@ -31,7 +31,7 @@ impl Shown {
 
     /// Waits for the minimum time between two edits, then claims deliveries.
     async fn rested(&self) -> Vec<Delivery> {
-        tokio::time::sleep(CARD_RESTS).await;
+        tokio::time::sleep(CARD_EDIT_DELAY).await;
         self.claim().await
     }
 }

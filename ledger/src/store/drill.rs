@@ -48,7 +48,7 @@ impl Ledger {
         let mut drills = Vec::new();
         for row in rows {
             let request = RequestId(row.id);
-            if self.request(&row.request).is_some() {
+            if self.parse_signed_request(&row.request).is_some() {
                 drills.push(request);
             } else {
                 let (key, doc, ended_at) = (String::new(), Value::Null, timestamp(row.ended_at));

@@ -1,6 +1,6 @@
 //! Numbers for `/metrics` and `petrel check`. They are computed on each call.
 
-use crate::{Ledger, NOT_UNDONE_YET, RequestState, Result, sql};
+use crate::{Ledger, RequestState, Result, sql};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Gauges {
@@ -49,7 +49,7 @@ impl Ledger {
                 (select count(*) from run where started_at is not null and ended_at is null and waits_for is null) as "held_runs!",
                 (select count(*) from notice
                     where kind = 'unknown' and due_at > clock_timestamp() - interval '1 day') as "unknown_runs!",
-                (select count(*) from run where ended_at is null and starts_with(progress, $1)) as "overdue_undos!",
+                (select count(*) from run where ended_at is null and undo_is_late) as "overdue_undos!",
                 (select count(*) from delivery where shown < wanted and given_up_at is null) as "undelivered_cards!",
                 (select count(*) from delivery where given_up_at > clock_timestamp() - interval '1 day'
                     and given_up_at > failing_since) as "given_up_cards!",
@@ -60,8 +60,7 @@ impl Ledger {
                 (select count(*) from storm where rages) as "storms!",
                 (select coalesce(extract(epoch from clock_timestamp() - min(at)), 0)::float8 from entry
                     where id > coalesce((select entry_id[cardinality(entry_id)] from seal order by last_seq desc limit 1), 0))
-                    as "unsealed_age_s!""#,
-            NOT_UNDONE_YET
+                    as "unsealed_age_s!""#
         );
         let counts = query.fetch_one(&self.pool).await.map_err(sql("read gauges"))?;
         Ok(Gauges {

@@ -104,21 +104,26 @@ pub(super) fn config_hash(text: &str) -> String {
 
 impl Ledger {
     /// Stores objects that the watcher of a cluster has seen. Repeating the call changes nothing.
-    pub async fn store_inventory(&self, cluster: &str, seen: &mut SeenObjects, now: Timestamp) -> Result<()> {
-        if seen.seen.is_empty() && seen.gone.is_empty() {
+    pub async fn store_inventory(
+        &self,
+        cluster: &str,
+        batch: &mut SeenObjects,
+        now: Timestamp,
+    ) -> Result<()> {
+        if batch.seen.is_empty() && batch.gone.is_empty() {
             return Ok(());
         }
-        let failed = sql("store the inventory");
-        let mut tx = self.begin().await.map_err(failed)?;
+        let db_error = sql("store the inventory");
+        let mut tx = self.begin().await.map_err(db_error)?;
         let query = sqlx::query!(
             "/* inventory.store */ insert into known_object
              select * from json_populate_recordset(null::known_object, $1::text::json)
              on conflict (cluster, uid) do update set owner = excluded.owner, labels = excluded.labels,
                  images = excluded.images, details = excluded.details, digest = excluded.digest,
                  changed_at = excluded.changed_at, gone_at = null",
-            without_nul(&json!(seen.seen).to_string())
+            without_nul(&json!(batch.seen).to_string())
         );
-        query.execute(&mut *tx).await.map_err(failed)?;
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let query = sqlx::query!(
             r#"/* inventory.gone */ with gone as (
                  update known_object set gone_at = $3
@@ -132,19 +137,19 @@ impl Ledger {
              order by namespace, claim
              on conflict (cluster, namespace, claim) do update set owner = excluded.owner, until = excluded.until"#,
             cluster,
-            &seen.gone,
+            &batch.gone,
             utc(now)
         );
-        query.execute(&mut *tx).await.map_err(failed)?;
-        store_versions(self, &mut tx, cluster, &mut seen.seen).await.map_err(failed)?;
-        tx.commit().await.map_err(failed)
+        query.execute(&mut *tx).await.map_err(db_error)?;
+        store_versions(self, &mut tx, cluster, &mut batch.seen).await.map_err(db_error)?;
+        tx.commit().await.map_err(db_error)
     }
 
     /// Stores versions of objects that no watcher sees, such as Secrets.
     pub async fn store_unwatched(&self, cluster: &str, seen: &mut [SeenObject]) -> Result<()> {
-        let failed = sql("store versions");
-        let mut connection = self.pool.acquire().await.map_err(failed)?;
-        store_versions(self, &mut connection, cluster, seen).await.map_err(failed)
+        let db_error = sql("store versions");
+        let mut connection = self.pool.acquire().await.map_err(db_error)?;
+        store_versions(self, &mut connection, cluster, seen).await.map_err(db_error)
     }
 
     /// Returns kind, uid and digest of each existing object, as the last watcher stored them.
@@ -405,10 +410,10 @@ async fn store_versions(
         .iter()
         .map(|(object, namespace, _)| (object.kind.as_str(), *namespace, object.name.as_str()))
         .collect();
-    let before = newest_versions(ledger, tx, cluster, &keys).await?;
+    let newest = newest_versions(ledger, tx, cluster, &keys).await?;
     let mut new = Vec::new();
-    for ((object, _, configurations), before) in seen.iter_mut().zip(before) {
-        let NewestVersion { mut number, at: stored_at, doc: mut before, mut is_signed } = before;
+    for ((object, _, configurations), newest) in seen.iter_mut().zip(newest) {
+        let NewestVersion { mut number, at: stored_at, doc: mut before, mut is_signed } = newest;
         for configuration in configurations.iter_mut() {
             // `changes` can copy the number of replicas from the previous version into the new one.
             // If the previous version is unsigned, that number may be forged, so compare a clone

@@ -1,5 +1,7 @@
 //! Access to the database. Every write is one short transaction.
 
+#![expect(clippy::large_enum_variant, reason = "results that contain a request are short-lived")]
+
 mod audit;
 mod audit_position;
 mod call;
@@ -89,7 +91,7 @@ pub use people::*;
 pub use picture::*;
 pub use prune::*;
 pub use pull_request::*;
-pub use request::{Decided, RequestOrigin, Stored, Voted, WaitingIncident};
+pub use request::{Decided, RequestOrigin, Stored, WaitingIncident};
 pub use room::*;
 pub use run::{Replan, Replanned};
 pub(crate) use schema::schema_hash;

@@ -8,8 +8,8 @@ use crate::store::error::corrupt;
 use crate::store::rows::read;
 use crate::store::time::{timestamp, utc};
 use crate::{
-    Actor, Asks, Condition, Decided, Digest, Fence, GivenChoice, Ledger, LedgerError, Person, Phase, Refusal,
-    RequestId, Result, Run, RunId, RunQuestion, Wake, approval_ends, sql,
+    Actor, Condition, Decided, Digest, Fence, GivenChoice, Ledger, LedgerError, Person, Phase, QuestionKind,
+    Refusal, RequestId, Result, Run, RunId, RunQuestion, Wake, approval_ends, sql,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -97,7 +97,8 @@ impl Ledger {
             "/* run.pause */ update run
              set worker = null, lease_until = null, at_work_since = null, attempt = 1, waits_for = $2, progress = $3,
                  waits_since = $4, waits_until = $5, watch = $6::text::json, due_at = $7, question = $8::text::json,
-                 start_by = $9, approval = $10, aside = $11, verified = (phase = 'verify'), verified_signature = $12
+                 start_by = $9, approval = $10, aside = $11, verified = (phase = 'verify'), verified_signature = $12,
+                 undo_is_late = false
              where id = $1",
             run.id.0,
             wait.waits_for,
@@ -238,7 +239,8 @@ impl Ledger {
         }
         for run in runs {
             let by = RequestId(run.by);
-            let question = RunQuestion { step: 0, asks: Asks::Paused { by }, asked_at: timestamp(utc(now)) };
+            let question =
+                RunQuestion { step: 0, asks: QuestionKind::Paused { by }, asked_at: timestamp(utc(now)) };
             let query = sqlx::query!(
                 "update run set aside = true, waits_for = 'somebody continues it', due_at = waits_until, watch = null,
                      progress = $2, question = $3::text::json
@@ -302,15 +304,15 @@ impl Ledger {
             request.revision as i32
         );
         let row = query.fetch_optional(&mut *tx).await.map_err(db_error)?;
-        let Some(row) = row else { return refused(not_asked()) };
+        let Some(row) = row else { return refused(Refusal::NotAsked) };
         let (run, steps) = (self.parse_run_row(&row.run), self.readable_rows("step", &row.steps));
-        let Some(asked) = run.as_ref().and_then(Run::asks) else { return refused(not_asked()) };
+        let Some(asked) = run.as_ref().and_then(Run::asks) else { return refused(Refusal::NotAsked) };
         let seen = asked.digest();
         if question.is_some_and(|question| question != seen) {
             // The person answered an older question. Usually somebody else has answered it first,
             // but a break-glass request can also replace an unanswered question.
-            let is_paused = matches!(asked.asks, Asks::Paused { .. });
-            return refused(if is_paused { not_asked() } else { Refusal::Answered });
+            let is_paused = matches!(asked.asks, QuestionKind::Paused { .. });
+            return refused(if is_paused { Refusal::NotAsked } else { Refusal::Answered });
         }
         // A typed answer does not say which question it is for. If it is older than the current
         // question, it was meant for an earlier question and has waited in the inbox.
@@ -318,7 +320,7 @@ impl Ledger {
             return refused(Refusal::Answered);
         }
         if !asked.choices(&request.plan, &steps).contains(&given.choice) {
-            return refused(not_asked());
+            return refused(Refusal::NotAsked);
         }
         let mut all = self.answers(&mut *tx, id, &seen).await?;
         if all.iter().any(|earlier| earlier.person == given.person || earlier.actor == given.actor) {
@@ -393,12 +395,6 @@ impl Ledger {
             is_signed.then_some(given)
         };
         self.readable_rows("answer", rows).into_iter().filter_map(answer).collect()
-    }
-}
-
-fn not_asked() -> Refusal {
-    Refusal::Policy {
-        reason: "This request is not waiting for that answer. Its card shows the current state. To stop an open request, use `cancel`.".into(),
     }
 }
 

@@ -88,29 +88,26 @@ impl Ledger {
 
     /// Adds a vote by `Request::vote`, while holding a lock on the request. If the vote approves
     /// the request, queues its run. `start` says whether the run must wait.
-    pub async fn vote(&self, id: RequestId, vote: &Vote, start: &Start) -> Result<Voted> {
+    pub async fn vote(&self, id: RequestId, vote: &Vote, start: &Start) -> Result<Decided> {
         let db_error = sql("vote");
         let mut tx = self.begin().await.map_err(db_error)?;
         let Some(request) = lock_request(&mut tx, self, id).await? else {
-            return Ok(Voted::Refused(Refusal::NoSuchRequest));
+            return Ok(Decided::Refused(Refusal::NoSuchRequest));
         };
         // Read the votes after locking the request. An earlier snapshot could miss votes (G1).
         let (count, stored) = stored_votes(&mut tx, &request).await?;
-        let votes: Vec<Vote> = self.votes(id, &stored).into_iter().map(|row| row.vote).collect();
+        let votes: Vec<Vote> = self.parse_signed_votes(id, &stored).into_iter().map(|row| row.vote).collect();
         if votes.len() < count {
-            let reason = "Somebody wrote a vote on this request directly into the database, so it \
-                          cannot be approved. Cancel the request, tell the administrators of Petrel, and \
-                          request the change again.";
-            return Ok(Voted::Refused(Refusal::Policy { reason: reason.into() }));
+            return Ok(Decided::Refused(Refusal::ForgedVote));
         }
         let needs_passkey = vote.verdict == Verdict::Approve
             && matches!(&request.decision, Decision::Needs { quorum, .. } if quorum.passkey);
         let request = match request.vote(&votes, vote) {
             Ok(request) => request,
-            Err(refusal) => return Ok(Voted::Refused(refusal)),
+            Err(refusal) => return Ok(Decided::Refused(refusal)),
         };
         if needs_passkey && !self.has_confirmed(&mut *tx, id, &vote.person, &vote.digest).await? {
-            return Ok(Voted::Refused(Refusal::Passkey));
+            return Ok(Decided::Refused(Refusal::Passkey));
         }
         let (request, wait) = match start {
             Start::After(wait) if request.state == RequestState::Approved => {
@@ -121,7 +118,9 @@ impl Ledger {
             // If the request has a planned start, its limits are checked at that start, not now.
             Start::Below(_) if request.planned_wait(vote.at).is_some() => (request, None),
             Start::Below(limits) => match limit::reached(&mut tx, limits, &request).await? {
-                Some(reached) => return Ok(Voted::LimitReached(reached)),
+                Some(LimitReached { limit: ConcurrencyLimit { cap, at_once, .. }, at_work }) => {
+                    return Ok(Decided::Refused(Refusal::CapReached { cap, at_once, running: at_work }));
+                }
                 None => (request, None),
             },
         };
@@ -155,7 +154,7 @@ impl Ledger {
         queue_run(&mut tx, &self.keys, &request, wait).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
-        Ok(Voted::Counted(request))
+        Ok(Decided::Accepted(request))
     }
 
     /// Cancels a request while holding a lock on it. `Request::cancel` decides.
@@ -236,8 +235,9 @@ impl Ledger {
         for row in rows {
             let run = row.run.and_then(|run| self.parse_run_row(&run));
             let wait = run.and_then(|run| Some(Wait { until: run.waits_for?, at: run.waits_until }));
-            let expired_request =
-                self.request(&row.request).and_then(|request| request.expire(wait.as_ref(), now).ok());
+            let expired_request = self
+                .parse_signed_request(&row.request)
+                .and_then(|request| request.expire(wait.as_ref(), now).ok());
             let Some(request) = expired_request else {
                 if !self.is_newer(&row.request) {
                     end_forged(&mut tx, RequestId(row.id), FORGED, now).await?;
@@ -262,7 +262,7 @@ impl Ledger {
             key
         );
         let row = query.fetch_optional(&self.pool).await.map_err(sql("find a request by its key"))?;
-        Ok(row.and_then(|row| self.request(&row)))
+        Ok(row.and_then(|row| self.parse_signed_request(&row)))
     }
 
     /// Wakes the workers that handle changes of this request. Call this after the commit.
@@ -284,7 +284,6 @@ impl Ledger {
 }
 
 /// The result of [`Ledger::submit`].
-#[expect(clippy::large_enum_variant, reason = "values are short-lived, so their size does not matter")]
 #[derive(Clone, Debug, PartialEq)]
 pub enum Stored {
     New,
@@ -296,19 +295,7 @@ pub enum Stored {
     OverBudget(u32),
 }
 
-/// The result of [`Ledger::vote`].
-#[expect(clippy::large_enum_variant, reason = "values are short-lived, so their size does not matter")]
-#[derive(Clone, Debug, PartialEq)]
-pub enum Voted {
-    /// The request after the vote.
-    Counted(Request),
-    Refused(Refusal),
-    /// The vote would start the run, but this limit is reached. The vote does not count.
-    LimitReached(LimitReached),
-}
-
 /// The result of a vote or a cancellation.
-#[expect(clippy::large_enum_variant, reason = "values are short-lived, so their size does not matter")]
 #[derive(Clone, Debug, PartialEq)]
 pub enum Decided {
     /// The request after the vote or the cancellation.

@@ -57,22 +57,28 @@ pub(super) struct RequestRow {
     pub success_signature: Option<String>,
 }
 
-/// The content of the column `decision`, which [`SignedPlan`] covers. `oidc_groups` is stored here,
-/// because a new signed column would look forged to the previous version during an upgrade.
+/// The content of the column `decision`, which [`SignedPlan`] covers. Newer fields of [`Ask`] are
+/// stored here, because a new signed column would look forged to the previous version during an
+/// upgrade.
 #[derive(Serialize, Deserialize)]
 struct StoredDecision {
     #[serde(flatten)]
     decision: Decision,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     oidc_groups: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    healing_rule: Option<String>,
 }
 
 impl RequestRow {
     /// Creates the signed row of a request that nobody has cancelled.
     pub fn new(request: &Request, keys: &Keys) -> Result<RequestRow> {
         let Request { ask, plan, .. } = request;
-        let decision =
-            StoredDecision { decision: request.decision.clone(), oidc_groups: ask.oidc_groups.clone() };
+        let decision = StoredDecision {
+            decision: request.decision.clone(),
+            oidc_groups: ask.oidc_groups.clone(),
+            healing_rule: ask.healing_rule.clone(),
+        };
         let mut row = RequestRow {
             id: request.id.0,
             key: ask.key.clone(),
@@ -128,12 +134,13 @@ impl RequestRow {
     /// caller must check their signatures first.
     fn request(self) -> Result<Request> {
         let unreadable = |error: &dyn std::fmt::Display| corrupt("read a request", error);
-        let StoredDecision { decision, oidc_groups } = read(self.decision.get())?;
+        let StoredDecision { decision, oidc_groups, healing_rule } = read(self.decision.get())?;
         let ask = Ask {
             key: self.key,
             actor: self.actor.parse().map_err(|error: NotAnActor| unreadable(&error))?,
             person: Person(self.person),
             oidc_groups,
+            healing_rule,
             place: self.place.map(Place),
             line: self.line,
             action: self.action,
@@ -184,7 +191,7 @@ fn document(value: &impl Serialize) -> Result<Box<RawValue>> {
 impl Ledger {
     /// Reads the result of `row_to_json(request)`. Returns `None` if the row cannot be read or has
     /// no valid signature.
-    pub(super) fn request(&self, row: &str) -> Option<Request> {
+    pub(super) fn parse_signed_request(&self, row: &str) -> Option<Request> {
         self.signed_request(self.readable("request", row)?)
     }
 

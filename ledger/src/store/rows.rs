@@ -59,7 +59,7 @@ impl Ledger {
     }
 
     /// Returns the votes on a request that have a valid signature. `rows` is a JSON list.
-    pub(super) fn votes(&self, id: RequestId, rows: &str) -> Vec<VoteRow> {
+    pub(super) fn parse_signed_votes(&self, id: RequestId, rows: &str) -> Vec<VoteRow> {
         let is_signed = |row: &VoteRow| {
             let fields = signed_vote(id, row.revision, &row.vote);
             self.is_signed("vote", format_args!("of {} on {id}", row.vote.person), &fields, &row.signature)

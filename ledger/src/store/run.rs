@@ -11,8 +11,8 @@ use super::{limit, whole_plan};
 use crate::store::error::corrupt;
 use crate::store::time::{timestamp, utc};
 use crate::{
-    Actor, ConcurrencyLimit, Decision, Ended, Fence, Ledger, LedgerError, LimitReached, Phase, Plan, Request,
-    RequestId, RequestState, Result, Shown, StepState, UndoCause, Wake, sql,
+    Actor, ConcurrencyLimit, Decision, Ended, Fence, Ledger, LedgerError, LimitReached, MaskedPlanWithDigest,
+    Phase, Plan, Request, RequestId, RequestState, Result, StepState, UndoCause, Wake, sql,
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -22,14 +22,13 @@ use serde_json::{Value, json};
 pub struct Replan<'a> {
     pub plan: &'a Plan,
     /// The part of the plan that is stored unencrypted.
-    pub shown: &'a Shown,
+    pub shown: &'a MaskedPlanWithDigest,
     pub decision: &'a Decision,
     /// The version of the policy file that decided about the plan.
     pub policy: &'a str,
 }
 
 /// The result of [`Ledger::replan`].
-#[expect(clippy::large_enum_variant, reason = "values are short-lived, so their size does not matter")]
 #[derive(Clone, Debug, PartialEq)]
 pub enum Replanned {
     /// The request with its new plan.
@@ -146,7 +145,7 @@ impl Ledger {
         };
         let query = sqlx::query!(
             "/* step.finish */ with outdated as (
-                update run set progress = null where id = $1 and progress is not null)
+                update run set progress = null, undo_is_late = false where id = $1 and progress is not null)
              update step set state = $4, outcome = $5::text::json, ended_at = $6, signature = $7
              where run = $1 and phase = $2 and index = $3",
             fence.run.0,
@@ -179,7 +178,8 @@ impl Ledger {
         let until = timestamp(utc(until));
         let request = request.verify(now).map_err(|refusal| corrupt("begin to verify", refusal))?;
         let query = sqlx::query!(
-            "/* run.verify */ update run set phase = 'verify', verify_until = $2, progress = null where id = $1",
+            "/* run.verify */ update run set phase = 'verify', verify_until = $2, progress = null, undo_is_late = false
+             where id = $1",
             run.id.0,
             utc(until)
         );
@@ -205,7 +205,8 @@ impl Ledger {
         let mut tx = self.begin().await.map_err(db_error)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let query = sqlx::query!(
-            "/* run.undo */ update run set phase = 'undo', undo_because = $2, undo_cause = $3, progress = null
+            "/* run.undo */ update run set phase = 'undo', undo_because = $2, undo_cause = $3, progress = null,
+                 undo_is_late = false
              where id = $1 and phase <> 'undo'",
             fence.run.0,
             because,
@@ -224,9 +225,26 @@ impl Ledger {
     /// Stores a line of progress for the card, such as `4 of 6 pods ready`, and the new end of
     /// verification.
     pub async fn progress(&self, fence: &Fence, line: &str, verify_until: Timestamp) -> Result<()> {
+        self.write_progress(fence, line, Some(verify_until), false).await
+    }
+
+    /// Stores a line of progress that says why an undo keeps failing. The undo counts as late until
+    /// the next line, or until the step ends.
+    pub async fn report_late_undo(&self, fence: &Fence, line: &str) -> Result<()> {
+        self.write_progress(fence, line, None, true).await
+    }
+
+    async fn write_progress(
+        &self,
+        fence: &Fence,
+        line: &str,
+        verify_until: Option<Timestamp>,
+        undo_is_late: bool,
+    ) -> Result<()> {
         let query = sqlx::query_scalar!(
             "/* run.progress */ with changed as (
-                update run set progress = $3, verify_until = case phase when 'verify' then $4 else verify_until end
+                update run set progress = $3, undo_is_late = $5,
+                    verify_until = case phase when 'verify' then coalesce($4, verify_until) else verify_until end
                 where id = $1 and token = $2 and worker is not null returning request),
              redrawn as (update card set version = version + 1 from changed where card.request = changed.request)
              -- Does not wait for the disk, because a lost line does no harm.
@@ -234,7 +252,8 @@ impl Ledger {
             fence.run.0,
             fence.token,
             line,
-            utc(verify_until)
+            verify_until.map(utc),
+            undo_is_late
         );
         let request = query.fetch_optional(&self.pool).await.map_err(sql("write progress"))?;
         let request = request.ok_or(LedgerError::Fenced(fence.run))?;
@@ -253,16 +272,16 @@ impl Ledger {
     ) -> Result<Replanned> {
         let db_error = sql("store a new plan");
         let mut tx = self.begin().await.map_err(db_error)?;
-        let (run, was, runner) = match lock_run_and_request(&mut tx, self, fence).await? {
+        let (run, previous, runner) = match lock_run_and_request(&mut tx, self, fence).await? {
             Locked::Held { run, request, runner } => (run, request, runner),
             Locked::Ended(request) => return Ok(Replanned::Stored(request)),
         };
-        if let Some(by) = &was.cancel {
+        if let Some(by) = &previous.cancel {
             return Ok(Replanned::Cancelled(by.clone()));
         }
-        let old_digest = was.digest;
-        let needed_votes = matches!(was.decision, Decision::Needs { .. });
-        let request = was
+        let old_digest = previous.digest;
+        let needed_votes = matches!(previous.decision, Decision::Needs { .. });
+        let request = previous
             .replan(shown.clone(), decision.clone(), policy.into(), now)
             .map_err(|refusal| corrupt("store a new plan", refusal))?;
         if let Some(reached) = limit::reached(&mut tx, limits, &request).await? {
@@ -351,7 +370,8 @@ impl Ledger {
         let mut tx = self.begin().await.map_err(db_error)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let query = sqlx::query!(
-            "/* run.release */ update run set worker = null, lease_until = null, progress = null where id = $1",
+            "/* run.release */ update run set worker = null, lease_until = null, progress = null, undo_is_late = false
+             where id = $1",
             fence.run.0
         );
         query.execute(&mut *tx).await.map_err(db_error)?;

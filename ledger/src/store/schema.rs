@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 static MIGRATIONS: Migrator = sqlx::migrate!("../migrations");
 
 /// How long a migration keeps trying to lock its tables.
-const PATIENCE: Duration = Duration::from_secs(600);
+const LOCK_RETRY_LIMIT: Duration = Duration::from_secs(600);
 
 /// Permissions of the serving role. It can write only the columns that Petrel writes, and delete
 /// only what `prune.rs` deletes. So an attacker with its password cannot choose the id of a log
@@ -93,7 +93,7 @@ const GRANTS: &[(&str, &str)] = &[
 ];
 
 /// Returns the version of the newest migration.
-fn needed() -> i64 {
+fn needed_version() -> i64 {
     MIGRATIONS.iter().map(|migration| migration.version).max().unwrap_or(0)
 }
 
@@ -112,8 +112,8 @@ pub(crate) fn schema_hash() -> String {
 pub(crate) async fn check(pool: &PgPool) -> Result<()> {
     let db_error = sql("read the schema's version");
     let query = sqlx::query_scalar("select to_regclass('_sqlx_migrations') is not null");
-    let there: bool = query.fetch_one(pool).await.map_err(db_error)?;
-    let applied: Vec<i64> = match there {
+    let has_table: bool = query.fetch_one(pool).await.map_err(db_error)?;
+    let applied: Vec<i64> = match has_table {
         true => sqlx::query_scalar("select version from _sqlx_migrations where success order by version")
             .fetch_all(pool)
             .await
@@ -127,7 +127,11 @@ pub(crate) async fn check(pool: &PgPool) -> Result<()> {
         Some(newest) if complete == MIGRATIONS.iter().count() => *newest,
         _ => MIGRATIONS.iter().take(complete).next_back().map_or(0, |migration| migration.version),
     };
-    if found == needed() { Ok(()) } else { Err(LedgerError::Schema { found, needed: needed() }) }
+    if found == needed_version() {
+        Ok(())
+    } else {
+        Err(LedgerError::Schema { found, needed: needed_version() })
+    }
 }
 
 pub(crate) async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
@@ -139,10 +143,10 @@ pub(crate) async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
     // A migration that waits for a table lock, such as that of a backup, blocks all later
     // statements. Use a short timeout and try again.
     owner.execute("set lock_timeout = '1s'").await.map_err(db_error)?;
-    let give_up = Instant::now() + PATIENCE;
+    let give_up = Instant::now() + LOCK_RETRY_LIMIT;
     while let Err(error) = MIGRATIONS.run(&mut owner).await {
         let error = match error {
-            MigrateError::VersionMissing(found) => LedgerError::Schema { found, needed: needed() },
+            MigrateError::VersionMissing(found) => LedgerError::Schema { found, needed: needed_version() },
             MigrateError::Execute(source) | MigrateError::ExecuteMigration(source, _) => db_error(source),
             other => db_error(sqlx::Error::Migrate(Box::new(other))),
         };

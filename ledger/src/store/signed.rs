@@ -40,10 +40,7 @@ impl Ledger {
         let mut ignored = self.ignored.lock().unwrap_or_else(PoisonError::into_inner);
         if ignored.len() < MAX_IGNORED && ignored.insert(row.clone(), why.to_string()).is_none() {
             tracing::error!(
-                "ignored a row of the database: {row}: {why}. If you removed an old key from the key file, put it back; \
-                 but if that key has leaked or is lost, follow \"Retire a leaked key\" in docs/OPERATIONS.md. \
-                 Otherwise somebody else wrote to the database: change the password of the serving role, and run \
-                 `petrel audit verify`"
+                "ignored a row of the database: {row}: {why}. See \"Ignored rows\" in docs/OPERATIONS.md"
             );
         }
     }

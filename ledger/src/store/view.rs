@@ -158,9 +158,9 @@ impl Ledger {
 
     /// Returns `None` if the request has no valid signature.
     fn read_view(&self, row: ViewRow) -> Option<RequestView> {
-        let request = self.request(&row.request)?;
+        let request = self.parse_signed_request(&row.request)?;
         Some(RequestView {
-            votes: self.votes(request.id, &row.votes).into_iter().map(|row| row.vote).collect(),
+            votes: self.parse_signed_votes(request.id, &row.votes).into_iter().map(|row| row.vote).collect(),
             request,
             run: row.run.and_then(|run| self.parse_run_row(&run)),
             steps: self.readable_rows("step", &row.steps),
@@ -184,7 +184,7 @@ impl Ledger {
         for _ in 0..PAGES {
             let rows = self.request_rows(filter, before).await?;
             before = rows.last().map(|(_, created_at)| *created_at);
-            found.extend(rows.iter().filter_map(|(row, _)| self.request(row)));
+            found.extend(rows.iter().filter_map(|(row, _)| self.parse_signed_request(row)));
             if rows.len() < limit || found.len() >= limit {
                 break;
             }
@@ -268,7 +268,7 @@ impl Ledger {
             utc(since)
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("list requests that have ended"))?;
-        Ok(rows.iter().filter_map(|row| self.request(row)).collect())
+        Ok(rows.iter().filter_map(|row| self.parse_signed_request(row)).collect())
     }
 
     /// Counts requests for the caps of the policy. Ignores dry runs. Also ignores forged requests

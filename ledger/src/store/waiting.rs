@@ -41,7 +41,7 @@ impl Ledger {
         // The statement has no limit, so that forged rows cannot push real rows out of the result.
         let (mut rows, mut waiting) = (query.fetch(&self.pool), Vec::new());
         while let Some(row) = rows.try_next().await.map_err(sql("list waiting runs"))? {
-            waiting.extend(self.request(&row.request).zip(self.parse_run_row(&row.run)));
+            waiting.extend(self.parse_signed_request(&row.request).zip(self.parse_run_row(&row.run)));
             if waiting.len() == MAX_WAITING {
                 break;
             }

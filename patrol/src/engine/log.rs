@@ -91,7 +91,7 @@ fn mask(hide: fn(&str) -> String, text: &[u8], longest: usize) -> String {
         let is_between = |byte: &u8| b" \t\n\"',;".contains(byte);
         end = text[..end].iter().rposition(is_between).unwrap_or(end);
     }
-    let mut text = personal(&hide(&String::from_utf8_lossy(&text[..end]))).into_owned();
+    let mut text = personal(&hide(&String::from_utf8_lossy(&text[..end])));
     text.truncate(text.floor_char_boundary(longest));
     text
 }

@@ -1,46 +1,124 @@
 //! Masks personal data: e-mail addresses, card numbers and bank account numbers.
 
+use crate::escaped;
 use regex::{Regex, RegexBuilder};
-use std::{borrow::Cow, sync::LazyLock};
+use std::{borrow::Cow, ops::Range, sync::LazyLock};
 
-static PERSONAL: LazyLock<Regex> = LazyLock::new(|| {
-    let pattern = r"(?x-u)
-        (?<email> [A-Za-z0-9._%+-]+ @ [A-Za-z0-9-]+ (?: \.[A-Za-z0-9-]+ )* \.[A-Za-z]{2,24} \b )
-        | (?<account> \b [A-Z]{2}[0-9]{2} (?: \x20? [A-Z0-9]{4} ){2,7} (?: \x20? [A-Z0-9]{1,3} )? \b )
-        | (?<card> \b [3-6] (?: [\x20-]? [0-9] ){12,18} \b )";
-    // Disable the regex's DFA, which would need megabytes. Speed matters little, because only
-    // findings and patterns are masked.
+static EMAIL: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r"(?-u)[A-Za-z0-9._%+-]+@[A-Za-z0-9-]+(?:\.[A-Za-z0-9-]+)*\.[A-Za-z]{2,24}\b";
+    // Disable the regex's DFA, which would need megabytes. Only texts with an `@` are searched.
     let regex = RegexBuilder::new(pattern).dfa_size_limit(0).build();
     regex.unwrap_or_else(|error| unreachable!("{error}"))
 });
 
-pub fn personal(text: &str) -> Cow<'_, str> {
-    PERSONAL.replace_all(text, |found: &regex::Captures<'_>| {
-        let text = found.get(0).map_or("", |found| found.as_str());
-        if found.name("email").is_some() {
-            "(email)".to_string()
-        } else if found.name("account").is_some() && is_account(text) {
-            "(account)".into()
-        } else if found.name("card").is_some() && is_card(text) {
-            "(card)".into()
-        } else {
-            text.into()
+/// Maximum length of an IBAN without spaces. Card numbers are shorter.
+const MAX_NUMBER_BYTES: usize = 34;
+/// Minimum length of each group of a number, except the last. Dates have shorter groups.
+const MIN_GROUP_BYTES: usize = 4;
+
+/// The position of personal data, and the text that replaces it.
+type PersonalData = (Range<usize>, &'static str);
+
+/// Replaces personal data, and removes terminal colours.
+pub fn personal(text: &str) -> String {
+    let text = escaped::without_colours(text);
+    // An escaped line break or tab ends a word. Each replacement keeps the positions valid.
+    let words: Cow<'_, str> = match text.contains('\\') {
+        true => text.replace("\\n", "\n\n").replace("\\r", "\n\n").replace("\\t", "\n\n").into(),
+        false => Cow::Borrowed(&*text),
+    };
+    let mut found = find(&words);
+    if let Some(decoded) = escaped::decode(&words) {
+        let original = |at: Range<usize>| decoded.positions[at.start]..decoded.positions[at.end];
+        found.extend(find(&decoded.text).into_iter().map(|(at, label)| (original(at), label)));
+    }
+    found.sort_by_key(|(at, _)| at.start);
+    let (mut shown, mut done) = (String::with_capacity(text.len()), 0);
+    for (at, label) in found {
+        // Overlapping matches share one label.
+        if at.start >= done {
+            shown.push_str(&text[done..at.start]);
+            shown.push_str(label);
         }
-    })
+        done = done.max(at.end);
+    }
+    shown.push_str(&text[done..]);
+    shown
 }
 
-/// Verifies the check digit of a card number (Luhn algorithm).
-fn is_card(text: &str) -> bool {
-    let digits = text.chars().rev().filter_map(|c| c.to_digit(10)).enumerate();
-    let sum: u32 =
-        digits.map(|(at, digit)| if at % 2 == 1 { digit * 2 / 10 + digit * 2 % 10 } else { digit }).sum();
-    sum.is_multiple_of(10)
+/// Returns the matches in any order. They can overlap.
+fn find(text: &str) -> Vec<PersonalData> {
+    let mut found = Vec::new();
+    if text.contains('@') {
+        found.extend(EMAIL.find_iter(text).map(|email| (email.range(), "(email)")));
+    }
+    let text = text.as_bytes();
+    for start in (0..text.len()).filter(|at| *at == 0 || !is_in_word(text[at - 1])) {
+        let (length, label) = match text.split_at(start) {
+            // Skip the digits after a decimal point.
+            ([.., b'0'..=b'9', b'.'], _) => continue,
+            (_, rest @ [b'2'..=b'6', ..]) => (number_length(rest, is_card), "(card)"),
+            (_, rest @ [b'A'..=b'Z', b'A'..=b'Z', b'0'..=b'9', b'0'..=b'9', ..]) => {
+                (number_length(rest, is_account), "(account)")
+            }
+            _ => continue,
+        };
+        found.extend(length.map(|length| (start..start + length, label)));
+    }
+    found
 }
 
-/// Verifies the check digits of an IBAN.
-fn is_account(text: &str) -> bool {
-    let text: Vec<char> = text.chars().filter(|c| *c != ' ').collect();
-    let rest = text[4..].iter().chain(&text[..4]).filter_map(|c| c.to_digit(36));
+fn is_in_word(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || byte == b'_'
+}
+
+/// Returns the length of the longest valid number at the start of a text. Tests the end of each
+/// group, because another number can follow, such as an expiry date or an amount.
+fn number_length(text: &[u8], is_valid: fn(&[u8]) -> bool) -> Option<usize> {
+    let (mut number, mut end, mut longest) = (Vec::new(), 0, None);
+    loop {
+        let group = text[end..].iter().take(MAX_NUMBER_BYTES + 1).take_while(|byte| is_in_word(**byte));
+        let length = group.count();
+        if length == 0 || number.len() + length > MAX_NUMBER_BYTES {
+            return longest;
+        }
+        number.extend_from_slice(&text[end..end + length]);
+        end += length;
+        if is_valid(&number) {
+            longest = Some(end);
+        }
+        if length < MIN_GROUP_BYTES || !matches!(text.get(end), Some(b' ' | b'-')) {
+            return longest;
+        }
+        end += 1;
+    }
+}
+
+/// Verifies the issuer, the length and the check digit (Luhn algorithm) of a card number.
+fn is_card(number: &[u8]) -> bool {
+    if number.len() < 13 || !number.iter().all(u8::is_ascii_digit) {
+        return false;
+    }
+    let digits = number.iter().map(|digit| u32::from(digit - b'0'));
+    let issuer = digits.clone().take(4).fold(0, |issuer, digit| issuer * 10 + digit);
+    let has_length = match issuer {
+        // Mastercard.
+        2221..=2720 | 5100..=5599 => number.len() == 16,
+        // Visa.
+        4000..=4999 => matches!(number.len(), 13 | 16 | 19),
+        3000..=3999 | 5000..=5099 | 5600..=6999 => number.len() <= 19,
+        _ => false,
+    };
+    let weigh = |(at, digit): (usize, u32)| if at % 2 == 1 { digit * 2 / 10 + digit * 2 % 10 } else { digit };
+    has_length && digits.rev().enumerate().map(weigh).sum::<u32>().is_multiple_of(10)
+}
+
+/// Verifies the length and the check digits of an IBAN.
+fn is_account(number: &[u8]) -> bool {
+    if number.len() < 15 || !number.iter().all(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase()) {
+        return false;
+    }
+    let rest = number[4..].iter().chain(&number[..4]).filter_map(|byte| char::from(*byte).to_digit(36));
     rest.fold(0, |rest, digit| (rest * if digit > 9 { 100 } else { 10 } + digit) % 97) == 1
 }
 
@@ -53,14 +131,47 @@ mod tests {
         for (text, shown) in [
             ("mail to ann.lee+x@shop.example.org failed", "mail to (email) failed"),
             ("card 4111 1111 1111 1111 declined", "card (card) declined"),
+            ("größe 2223-0031-2200-3222, 3782 822463 10005", "größe (card), (card)"),
             ("paid to DE89 3704 0044 0532 0130 00.", "paid to (account)."),
         ] {
             assert_eq!(personal(text), shown);
         }
-        for text in
-            ["order 4111111111111112", "at 1769860800000", "user@host", "AB12 CDEF GHIJ", "10.0.0.1:8080"]
-        {
+        for text in [
+            "order 4111111111111112",
+            "at 1769860800000",
+            "2026-01-31 12:00:00 4123 1769860800000",
+            "score 0.4111111111111111",
+            "trace 4111111111111111ab",
+            "user@host",
+            "AB12 CDEF GHIJ",
+            "10.0.0.1:8080",
+        ] {
             assert_eq!(personal(text), text);
+        }
+    }
+
+    #[test]
+    fn a_number_is_hidden_next_to_other_numbers_and_words() {
+        for (text, shown) in [
+            ("4111111111111111 12/28", "(card) 12/28"),
+            ("4111 1111 1111 1111 123", "(card) 123"),
+            ("402 4111111111111111", "402 (card)"),
+            ("4111111111111111 5555555555554444", "(card) (card)"),
+            ("AT611904300234573201 EUR 20", "(account) EUR 20"),
+            ("ES9121000418450200051332 100 EUR", "(account) 100 EUR"),
+        ] {
+            assert_eq!(personal(text), shown);
+        }
+    }
+
+    #[test]
+    fn colours_and_escape_sequences_do_not_disguise_personal_data() {
+        for (text, shown) in [
+            ("card \x1b[36m4111111111111111\x1b[0m", "card (card)"),
+            (r#"{"msg":"a\n4111111111111111\tann@example.org"}"#, r#"{"msg":"a\n(card)\t(email)"}"#),
+            ("?to=ann%40example.org&n=4111%201111%201111%201111", "?to=(email)&n=(card)"),
+        ] {
+            assert_eq!(personal(text), shown);
         }
     }
 }

@@ -55,7 +55,7 @@ impl Browser {
     }
 
     /// Sends a WebDriver command that fantoccini does not support.
-    async fn set(&self, what: &str, value: Value) {
+    async fn send_command(&self, what: &str, value: Value) {
         let session = self.client.session_id().await.expect("a session").expect("its id");
         let address = format!("{}/session/{session}/{what}", self.driver);
         let answer = http::client().post(address).json(&value).send().await.expect("an answer");
@@ -68,7 +68,7 @@ impl Browser {
             "protocol": "ctap2", "transport": "internal", "hasResidentKey": true, "hasUserVerification": true,
             "isUserVerified": true,
         });
-        self.set("webauthn/authenticator", reader).await;
+        self.send_command("webauthn/authenticator", reader).await;
     }
 
     /// Signs in and opens the room `ops`.
@@ -90,7 +90,7 @@ impl Browser {
     }
 
     /// Clicks an element. Tries again if the page replaces it at the same time.
-    async fn press(&self, css: &str) {
+    async fn click(&self, css: &str) {
         wait::until(&format!("a click on {css}"), || async {
             self.client.find(Locator::Css(css)).await.ok()?.click().await.ok()
         })
@@ -103,7 +103,7 @@ impl Browser {
     }
 
     /// Clicks a button on the card of a request. Scrolls to the card first.
-    async fn click(&self, request: &str, button: &str) {
+    async fn click_on_card(&self, request: &str, button: &str) {
         let css = format!("article[data-request='{request}'] form[data-button={button}] button[name=button]");
         let script = "arguments[0].scrollIntoView({block: 'center'})";
         wait::until(&format!("a click on {css}"), || async {
@@ -124,7 +124,7 @@ impl Browser {
         .await
     }
 
-    async fn status_says(&self, request: &str, word: &str) {
+    async fn wait_for_status(&self, request: &str, word: &str) {
         wait::until(&format!("status '{word}'"), || async {
             let css = format!("article[data-request='{request}'] [data-status]");
             // The property `textContent` includes text that has scrolled out of view.
@@ -134,7 +134,7 @@ impl Browser {
         .await;
     }
 
-    async fn picture(&self, name: &str) {
+    async fn screenshot(&self, name: &str) {
         let png = self.client.screenshot().await.expect("a screenshot");
         assert!(png.len() > 10_000, "an empty picture");
         let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("screenshots");
@@ -144,7 +144,7 @@ impl Browser {
 
     /// Fails the test if axe finds a problem for people with disabilities.
     /// Skips this check if axe is not installed.
-    async fn is_accessible(&self, page: &str) {
+    async fn assert_accessible(&self, page: &str) {
         let axe = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("../tools/axe-core/axe.min.js");
         let Ok(axe) = std::fs::read_to_string(axe) else {
             return println!("skipped: no axe-core here (./dev test downloads it)");
@@ -177,7 +177,7 @@ async fn one_person_requests_another_approves_and_both_see_the_result() {
     bob.client.execute(record, Vec::new()).await.expect("a script");
     ann.type_line(&format!("scale deploy/checkout 3 -n {} --why \"the sale\"", env.cluster.namespace)).await;
     let request = ann.newest_request().await;
-    ann.status_says(&request, "needs 1 approval").await;
+    ann.wait_for_status(&request, "needs 1 approval").await;
     // The page in Bob's browser updates itself. It ignores clicks for a moment, because its buttons
     // have moved.
     assert_eq!(bob.newest_request().await, request);
@@ -185,11 +185,11 @@ async fn one_person_requests_another_approves_and_both_see_the_result() {
     assert_eq!(blocked, json!(["none", "none"]));
     // The menu updates itself too, and still marks the current page.
     bob.find("#menu[data-count='1'] nav a[aria-current=page]").await;
-    bob.picture("room-waiting-phone-dark.png").await;
+    bob.screenshot("room-waiting-phone-dark.png").await;
     // The buttons do not move when Bob opens the details below them.
     let top = "document.querySelector('form[data-button=approve]').getBoundingClientRect().top";
     bob.client.execute(&format!("window.before = {top}"), Vec::new()).await.expect("a position");
-    bob.press("#messages details[data-keep=more] > summary").await;
+    bob.click("#messages details[data-keep=more] > summary").await;
     wait::until("the button at the same place", || async {
         let stays = format!("return Math.abs({top} - window.before) < 2");
         bob.client.execute(&stays, Vec::new()).await.ok()?.as_bool()?.then_some(())
@@ -204,15 +204,15 @@ async fn one_person_requests_another_approves_and_both_see_the_result() {
         ann.client.find(Locator::Css(&approve)).await.is_err(),
         "ann must not see a button that would refuse her"
     );
-    ann.press(&format!("{own} summary[data-open=cancel]")).await;
-    ann.picture("withdraw.png").await;
-    ann.press(&format!("{own} form[data-button=cancel] [data-back]")).await;
-    ann.status_says(&request, "needs 1 approval").await;
+    ann.click(&format!("{own} summary[data-open=cancel]")).await;
+    ann.screenshot("withdraw.png").await;
+    ann.click(&format!("{own} form[data-button=cancel] [data-back]")).await;
+    ann.wait_for_status(&request, "needs 1 approval").await;
 
-    bob.click(&request, "approve").await;
-    ann.status_says(&request, "succeeded").await;
-    bob.status_says(&request, "succeeded").await;
-    ann.picture("room-done.png").await;
+    bob.click_on_card(&request, "approve").await;
+    ann.wait_for_status(&request, "succeeded").await;
+    bob.wait_for_status(&request, "succeeded").await;
+    ann.screenshot("room-done.png").await;
     let replicas = env.cluster.get("apps/v1", "Deployment", "checkout").await["spec"]["replicas"].clone();
     assert_eq!(replicas, 3);
 
@@ -225,16 +225,16 @@ async fn one_person_requests_another_approves_and_both_see_the_result() {
         bob.client.execute(begins, Vec::new()).await.ok()?.as_bool()?.then_some(())
     })
     .await;
-    bob.picture("answer-phone-dark.png").await;
+    bob.screenshot("answer-phone-dark.png").await;
     bob.client.goto(&format!("{base}/audit")).await.expect("a page");
     let scrolled = "return document.querySelector('#menu nav').scrollLeft > 100";
     assert_eq!(bob.client.execute(scrolled, Vec::new()).await.expect("a script"), true);
 
     for page in ["requests", "clusters", "audit", "help", &format!("requests/{request}")] {
         ann.client.goto(&format!("{base}/{page}")).await.expect("a page");
-        let errors = ann.find("main").await.text().await.expect("text");
-        assert!(errors.len() > 40, "{page} is empty");
-        ann.picture(&format!("{}.png", page.split('/').next().expect("a name"))).await;
+        let text = ann.find("main").await.text().await.expect("text");
+        assert!(text.len() > 40, "{page} is empty");
+        ann.screenshot(&format!("{}.png", page.split('/').next().expect("a name"))).await;
     }
     ann.close().await;
     bob.close().await;
@@ -248,7 +248,8 @@ async fn a_hidden_tab_counts_requests_and_notifies_people_who_want_that() {
     bob.sign_in(&env.replicas[0].base, "bob").await;
     // Allow notifications after the sign-in, because the permission applies to the site that is
     // open.
-    bob.set("permissions", json!({"descriptor": {"name": "notifications"}, "state": "granted"})).await;
+    bob.send_command("permissions", json!({"descriptor": {"name": "notifications"}, "state": "granted"}))
+        .await;
     let record = "window.told = []; const real = Notification; \
         window.Notification = class extends real { constructor(...all) { super(...all); told.push(all[0]); } }";
     bob.client.execute(record, Vec::new()).await.expect("a script");
@@ -257,7 +258,7 @@ async fn a_hidden_tab_counts_requests_and_notifies_people_who_want_that() {
     let counts = || async { bob.client.title().await.ok()?.starts_with("(1) ").then_some(()) };
     wait::until("a number in the title", counts).await;
     bob.client.maximize_window().await.expect("a visible tab");
-    bob.press("[data-notify]").await;
+    bob.click("[data-notify]").await;
     bob.client.minimize_window().await.expect("a hidden tab");
     env.api("ann").insist("notify", &format!("scale deploy/checkout 3{}", env.at())).await;
     wait::until("a notification", || async {
@@ -278,9 +279,9 @@ async fn people_find_a_workload_and_every_page_is_accessible() {
     ann.type_line(&format!("restart deploy/checkout -n {} --why \"stale cache\"", env.cluster.namespace))
         .await;
     let request = ann.newest_request().await;
-    ann.is_accessible("the room").await;
-    ann.picture("room.png").await;
-    ann.press("a[data-search]").await;
+    ann.assert_accessible("the room").await;
+    ann.screenshot("room.png").await;
+    ann.click("a[data-search]").await;
     let search = ann.find("#search input").await;
     search.send_keys("checkout").await.expect("typing");
     ann.find("#search a[href*='/deployment/checkout']").await;
@@ -288,21 +289,21 @@ async fn people_find_a_workload_and_every_page_is_accessible() {
     search.clear().await.expect("an empty field");
     search.send_keys(&format!("calendar{}", char::from(Key::Enter))).await.expect("typing");
     ann.find("#menu a[href='/calendar'][aria-current]").await;
-    ann.press("a[data-search]").await;
+    ann.click("a[data-search]").await;
     ann.find("#search input").await.send_keys("checkout").await.expect("typing");
-    ann.press("#search a[href*='/deployment/checkout']").await;
+    ann.click("#search a[href*='/deployment/checkout']").await;
     ann.find("#state").await;
-    ann.is_accessible("the page of the workload").await;
-    ann.picture("workload.png").await;
+    ann.assert_accessible("the page of the workload").await;
+    ann.screenshot("workload.png").await;
     let pages = "incidents requests clusters clusters/test calendar releases inspections/test drills rules \
         policy audit help search?q=check";
     for page in pages.split(' ').chain(["", &format!("requests/{request}")]) {
         ann.client.goto(&format!("{base}/{page}")).await.expect("a page");
         ann.find("main h1").await;
-        ann.is_accessible(page).await;
+        ann.assert_accessible(page).await;
     }
     ann.client.goto(base).await.expect("the home page");
-    ann.picture("home.png").await;
+    ann.screenshot("home.png").await;
     ann.close().await;
 }
 
@@ -320,9 +321,9 @@ async fn a_mistyped_command_is_corrected_with_one_click() {
     ann.type_line(&format!("restart checkout -c test -n {}", env.cluster.namespace)).await;
     let button = "li[data-whisper] form.command button";
     ann.find(button).await;
-    ann.is_accessible("a suggestion").await;
-    ann.picture("suggestion.png").await;
-    ann.press(button).await;
+    ann.assert_accessible("a suggestion").await;
+    ann.screenshot("suggestion.png").await;
+    ann.click(button).await;
     let request = ann.newest_request().await;
     wait::until("the mistake to be gone", || async {
         ann.client.find_all(Locator::Css("li[data-whisper]")).await.ok()?.is_empty().then_some(())
@@ -365,8 +366,8 @@ async fn a_room_follows_new_messages_until_its_reader_scrolls_back() {
         .expect("scrolling");
     send("second0123456789").await;
     wait_for("stream.scrollTop < -100 && !document.querySelector('[data-unseen]').hidden").await;
-    ann.picture("new-messages.png").await;
-    ann.press("[data-unseen]").await;
+    ann.screenshot("new-messages.png").await;
+    ann.click("[data-unseen]").await;
     wait_for("stream.scrollTop > -5 && document.querySelector('[data-unseen]').hidden").await;
     ann.close().await;
 }
@@ -396,11 +397,11 @@ async fn a_manifest_is_written_with_the_keyboard() {
     let begin = ["apiVersion: apps/v1", "kind: Deployment", "spec:", "repl"];
     editor.send_keys(&begin.join(&char::from(Key::Enter).to_string())).await.expect("typing");
     ann.find("#choices [role=option]").await;
-    ann.is_accessible("suggestions").await;
-    ann.picture("editor.png").await;
+    ann.assert_accessible("suggestions").await;
+    ann.screenshot("editor.png").await;
     editor.send_keys(&format!("{}two", char::from(Key::Tab))).await.expect("typing");
-    ann.press("[data-problems] [data-line='4']").await;
-    ann.is_accessible("mistakes").await;
+    ann.click("[data-problems] [data-line='4']").await;
+    ann.assert_accessible("mistakes").await;
     // The click has selected the line with the mistake, so the typed text replaces it.
     editor.send_keys("  replicas: 2").await.expect("typing");
     let text = editor.prop("value").await.expect("a property").unwrap_or_default();
@@ -435,7 +436,7 @@ async fn a_change_is_approved_with_a_passkey() {
     bob.add_authenticator().await;
     bob.sign_in(&base, "bob").await;
     bob.client.goto(&format!("{base}/passkeys")).await.expect("a page");
-    bob.press("form[data-passkey] button").await;
+    bob.click("form[data-passkey] button").await;
     bob.find("[data-known-passkey]").await;
     let console = Console::sign_in(&env.replicas[0].base, &token("bob")).await.expect("signed in");
     wait::until("the message about the new passkey", || async {
@@ -449,10 +450,10 @@ async fn a_change_is_approved_with_a_passkey() {
     })
     .await;
     bob.client.goto(&format!("{base}/requests/{request}/passkey")).await.expect("a page");
-    bob.is_accessible("approving with a passkey").await;
-    bob.picture("passkey.png").await;
-    bob.press("form[data-passkey] button").await;
-    bob.status_says(&request, "succeeded").await;
+    bob.assert_accessible("approving with a passkey").await;
+    bob.screenshot("passkey.png").await;
+    bob.click("form[data-passkey] button").await;
+    bob.wait_for_status(&request, "succeeded").await;
     bob.close().await;
 }
 

@@ -133,7 +133,7 @@ async fn a_proposal_is_approved_and_rolled_back_when_the_forecast_was_wrong() {
         shown.contains("Proposed").then_some(shown)
     })
     .await;
-    for words in ["2 to 40 pods at 40 %", "Last 24 h, simulated", "MAPE", "Scheduled minimum"] {
+    for words in ["2 to 40 pods at 40 %", "Last 24 h, simulated", "was off by", "Scheduled minimum"] {
         assert!(card.contains(words), "'{words}' is not on the card: {card}");
     }
     wait::until("the picture in Slack", || async {

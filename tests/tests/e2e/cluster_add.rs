@@ -47,7 +47,7 @@ async fn a_cluster_is_added_to_a_running_petrel_with_an_account_of_its_own() {
 
     let removed = ["remove", "prod-eu", "--context", "other", "--config", config];
     let said = cluster(&removed, &other.kubeconfig).await;
-    assert!(said.contains("deleted the roles and the token"), "{said}");
+    assert!(said.contains("deleted the roles and the token") && said.contains("no longer undo"), "{said}");
     wait::until("the cluster to be unknown", || async {
         let error = ann.ask("get-2", &line).await.err()?.to_string();
         error.to_lowercase().contains("there is no cluster").then_some(())
@@ -77,6 +77,8 @@ async fn a_cluster_is_added_to_a_running_petrel_with_an_account_of_its_own() {
         said.contains("petrel/petrel-clusters") && said.contains("the new account may not patch"),
         "{said}"
     );
+    let said = add(&["staging", "--context", "other", "--helm", "other"], &other.kubeconfig).await;
+    assert!(said.contains("kept the settings") && said.contains(r#"production = "false""#), "{said}");
 }
 
 #[tokio::test]

@@ -112,7 +112,7 @@ async fn the_example_rule_needs_no_approval_if_the_disk_is_really_full() {
     tell_disk_full(&env).await;
     let why = wait::until("what the rule found", || async {
         let (_, handling) = env.ledger.incidents(true, 1).await.ok()?.pop()?;
-        handling.note.or(handling.rests)
+        handling.note.or(handling.stop_reason)
     })
     .await;
     assert!(requests(&env).await.is_empty(), "95 is not more than 95: {why}");

@@ -101,6 +101,7 @@ async fn an_alert_is_healed_after_one_click_and_everything_is_recorded() {
     );
     assert_eq!(request.ask.parameters, json!({"replicas": 3}));
     let why = request.ask.why.clone().unwrap_or_default();
+    assert!(request.ask.healing_rule.as_ref().is_some_and(|rule| why.contains(rule.as_str())), "{why}");
     assert!(why.contains("rule \"one more\"") && why.contains("incident "), "{why}");
 
     // The room for incidents also shows the request, and people can approve it there.

@@ -24,7 +24,7 @@ use std::{collections::BTreeMap, fs, path::Path};
 use tests::cluster::Cluster;
 
 /// Kinds that operators define. Kubernetes itself has no types for them.
-const FOREIGN: [&str; 5] =
+const OPERATOR_KINDS: [&str; 5] =
     ["HTTPRoute", "ServiceMonitor", "PrometheusRule", "ScaledObject", "TriggerAuthentication"];
 
 fn deploy() -> &'static Path {
@@ -36,25 +36,25 @@ fn deploy() -> &'static Path {
 fn round_trip<T: DeserializeOwned + Serialize>(object: &Value) -> Result<(), String> {
     let typed: T = serde_json::from_value(object.clone()).map_err(|error| error.to_string())?;
     let written = serde_json::to_value(typed).map_err(|error| error.to_string())?;
-    match lost(object, &written, "") {
+    match first_lost_field(object, &written, "") {
         Some(field) => Err(format!("there is no field {field}")),
         None => Ok(()),
     }
 }
 
-fn lost(object: &Value, written: &Value, path: &str) -> Option<String> {
+fn first_lost_field(object: &Value, written: &Value, path: &str) -> Option<String> {
     match (object, written) {
         (Value::Object(fields), _) => {
             fields.iter().filter(|(_, value)| !value.is_null()).find_map(|(name, value)| {
                 let path = format!("{path}.{name}");
                 match written.get(name) {
-                    Some(written) => lost(value, written, &path),
+                    Some(written) => first_lost_field(value, written, &path),
                     None => Some(path),
                 }
             })
         }
         (Value::Array(items), Value::Array(written)) => {
-            items.iter().zip(written).find_map(|(item, written)| lost(item, written, path))
+            items.iter().zip(written).find_map(|(item, written)| first_lost_field(item, written, path))
         }
         _ => None,
     }
@@ -87,7 +87,7 @@ fn check(object: &Value) -> Result<(), String> {
             round_trip::<CustomResourceDefinition>(object)
         }
         ("apiregistration.k8s.io/v1", "APIService") => round_trip::<APIService>(object),
-        (_, kind) if FOREIGN.contains(&kind) => Ok(()),
+        (_, kind) if OPERATOR_KINDS.contains(&kind) => Ok(()),
         (version, kind) => Err(format!("no type is known for {kind} in {version}; add it here")),
     }
 }
@@ -238,12 +238,12 @@ async fn a_real_api_server_accepts_the_chart_where_pods_are_restricted() {
     cluster.meddle("v1", "Namespace", &cluster.namespace, restricted).await.expect("a label");
     for (name, values) in VALUES {
         let mut objects = helm.render(values);
-        objects.retain(|object| !FOREIGN.iter().any(|kind| object["kind"] == *kind));
+        objects.retain(|object| !OPERATOR_KINDS.iter().any(|kind| object["kind"] == *kind));
         let pods: Vec<Value> = objects.iter().filter_map(pod).collect();
         assert!(!pods.is_empty(), "{name}");
         for mut object in objects.into_iter().chain(pods) {
             let is_namespaced = |kind: &str| {
-                !["Cluster", "CustomResource", "Mutating"].iter().any(|wide| kind.starts_with(wide))
+                !["Cluster", "CustomResource", "Mutating"].iter().any(|prefix| kind.starts_with(prefix))
             };
             if object["kind"].as_str().is_some_and(is_namespaced) {
                 object["metadata"]["namespace"] = json!(cluster.namespace);
@@ -325,9 +325,9 @@ fn the_paths_of_the_webhooks_contain_the_token_of_their_cluster() {
 #[test]
 fn a_pod_answers_until_nobody_sends_it_requests_any_more() {
     let Some(helm) = Helm::find() else { return };
-    for (version, way) in [("1.29.0", "exec"), ("1.30.0", "sleep")] {
+    for (version, handler) in [("1.29.0", "exec"), ("1.30.0", "sleep")] {
         let rendered = helm.run(&["template", "petrel", &helm.chart(), "--kube-version", version]);
-        let waits = format!("/spec/template/spec/containers/0/lifecycle/preStop/{way}");
+        let waits = format!("/spec/template/spec/containers/0/lifecycle/preStop/{handler}");
         assert!(documents(&rendered).iter().any(|object| object.pointer(&waits).is_some()), "{version}");
     }
 }

@@ -189,7 +189,9 @@ async fn places(subject: &LiveTarget, wanted: Option<&str>) -> Result<Vec<LogLoc
     if subject.reference.kind == "Node" {
         return match wanted {
             None => Ok(vec![LogLocation { object: subject.reference.clone(), container: None }]),
-            Some(_) => Err(PlanError::Invalid("leave out --container: a node has none".into())),
+            Some(_) => {
+                Err(PlanError::Invalid("--container does not apply to a node; remove the option".into()))
+            }
         };
     }
     let pods = match subject.reference.kind.as_str() {

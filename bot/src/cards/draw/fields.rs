@@ -1,15 +1,17 @@
 //! The labelled facts on the card of a request.
 
 use super::{state::temporary, time, title::image_change, upper};
-use crate::cards::{card::POINTS, visible::without_markup};
-use heal::react::rule_of;
+use crate::cards::{
+    card::{IMPACT, WARNING},
+    visible::without_markup,
+};
 use ledger::{Phase, PodChange, Request, RequestState, RequestView, StepRecord, StepState, Verdict};
 use std::collections::BTreeSet;
 
 /// Diffs above this size in bytes get a warning, because chats show only a part of them.
 const LONG_DIFF: usize = 3_000;
 
-/// The fields in [`POINTS`] come first, because approvers need them for their decision.
+/// The fields that approvers need for their decision come first. See `Card::points`.
 pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     let (request, run) = (&view.request, view.run.as_ref());
     let (ask, plan, blast) = (&request.ask, &request.plan, &request.plan.blast);
@@ -21,11 +23,11 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     // Explain why `rollback` and `set-image` have a high risk even if they change few pods.
     let is_release = matches!(plan.action.as_str(), "rollback" | "set-image");
     let because = if is_release { " (a different version can break the workload)" } else { "" };
-    let mut all = vec![(POINTS[0], format!("{affects}{impact}, {} risk{because}{undo}", plan.risk))];
-    all.extend(blast.notes.iter().map(|note| (POINTS[1], upper(note))));
+    let mut all = vec![(IMPACT, format!("{affects}{impact}, {} risk{because}{undo}", plan.risk))];
+    all.extend(blast.notes.iter().map(|note| (WARNING, upper(note))));
     if request.state == RequestState::Awaiting && plan.diff.len() > LONG_DIFF {
         let lines = plan.diff.lines().count();
-        all.push((POINTS[1], format!("Long diff: read all {lines} lines on the request's page")));
+        all.push((WARNING, format!("Long diff: read all {lines} lines on the request's page")));
     }
     let temporary = temporary(view);
     let waits_until = run.and_then(|run| run.waits_until).filter(|_| temporary.is_none());
@@ -74,7 +76,7 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
 /// Names who made a request. Explains the name if a healing rule or an AI agent made the request.
 pub fn requester(request: &Request) -> String {
     let ask = &request.ask;
-    match (rule_of(request), &ask.with_person) {
+    match (&ask.healing_rule, &ask.with_person) {
         (Some(rule), _) => {
             format!("{}: Petrel proposed this by its rule “{}”", ask.person, without_markup(rule))
         }

@@ -4,12 +4,12 @@ use super::{badge, length, state::approved_by, time, title::title, upper};
 use crate::cards::visible::{without_backticks, without_markup};
 use crate::{
     access::guard::{self, Guard},
-    cards::card::{Button, Card, Code, FIX, LOG_OF, StepLine, Table, Tone},
+    cards::card::{Button, Card, Code, GuardedField, StepLine, Table, Tone},
 };
 use actions::policy::Access;
 use heal::{
     event::Event,
-    incident::{Alert, End, Handling, HealingResult, Incident, Task},
+    incident::{Alert, End, Handling, Healing, HealingResult, Incident, Task},
     react::HealingNotice,
 };
 use jiff::Timestamp;
@@ -31,18 +31,13 @@ pub fn incident(
     let since = incident.times.began;
     let fix = request.map(|view| (view.request.id, view.request.state));
     let is_idle = incident.end.is_none() && handling.execution.is_none();
-    // Put the reason why fixes stopped into a field that `Guard::fix` protects, because it can name
-    // the target of an earlier request.
-    let reason = rests(handling).filter(|_| is_idle && (request.is_some() || handling.request.is_some()));
-    // Put "Why fixes stopped" first, because rooms collapse the field "Fix" and all fields after
-    // it.
-    let mut fields = Vec::from_iter(reason.map(|(_, why)| (FIX[1].to_string(), upper(why))));
-    fields.extend(request.map(|view| fix_field(handling, view)));
-    fields.extend([
+    let reason =
+        why_no_fix(handling).filter(|_| is_idle && (request.is_some() || handling.request.is_some()));
+    let mut fields = vec![
         ("Active alerts".to_string(), incident.active.to_string()),
         ("Severity".to_string(), format!("{} of 5", incident.severity)),
         ("Started".to_string(), started(since, incident.times.recovered)),
-    ]);
+    ];
     if alerts.iter().any(|(alert, _)| alert.flapping) {
         fields.push((
             "Flapping".to_string(),
@@ -64,34 +59,41 @@ pub fn incident(
         fields.push(("Kubernetes events".to_string(), without_backticks(&reasons.join("\n"))));
     }
     let log = seen.filter(|seen| !seen.log.is_empty());
-    if let Some(pod) = log.and_then(|seen| seen.pod.as_deref()) {
-        fields.push((LOG_OF.to_string(), pod.to_string()));
-    }
     let can_take = incident.end.is_none() && incident.attended_by().is_none();
     let take = if can_take { " · \"Take over\" stops automatic fixes" } else { "" };
-    Card {
+    let mut card = Card {
         code: log.map(|seen| Code { language: "text".into(), text: seen.log.join("\n") }),
         link: Some(format!("/incidents/{id}")),
         status: Some(status(incident, handling, fix)),
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
         text: text(incident, handling, fix, reason.is_some()),
         fields,
-        steps: incident.healings.iter().map(|healing| step(healing, fix)).collect(),
+        steps: incident.healings.iter().map(|healing| step(healing, handling, fix)).collect(),
         buttons: buttons(incident),
         footer: Some(format!("Incident {0} · `incident {0}` shows details{take}", id.short())),
         // The buttons of an incident's card send the incident's id instead of a request's id.
         request: Some(RequestId(incident.id.0)),
         digest: Some("0".repeat(64)),
         finished: incident.end.is_some(),
-        guard: Guard {
-            fix: match request {
-                Some(view) => Some(guard::fix(&view.request)),
-                None => reason.map(|_| unplanned(incident, handling)),
-            },
-            ..Guard::incident(&incident.group)
-        },
+        guard: Guard::incident(&incident.group),
         ..Card::titled(tone(incident, handling, fix), format!("{} at {place}", incident.alert_names()))
+    };
+    // The reason why fixes stopped needs the same permission as the fix, because it can name the
+    // target of an earlier request.
+    let needs =
+        || vec![request.map_or_else(|| unplanned(incident, handling), |view| guard::fix(&view.request))];
+    if let Some(view) = request {
+        card.insert_guarded(0, GuardedField::Fix, fix_text(handling, view), needs());
     }
+    // Put the reason first, because rooms collapse the fix and all fields after it.
+    if let Some((_, why)) = reason {
+        card.insert_guarded(0, GuardedField::WhyFixesStopped, upper(why), needs());
+    }
+    if let Some(pod) = log.and_then(|seen| seen.pod.clone()) {
+        let needs = vec![guard::incident_log(&incident.group)];
+        card.insert_guarded(card.fields.len(), GuardedField::LogOf, pod, needs);
+    }
+    card
 }
 
 /// Returns the permission to read why a healing rule could not create its request. If the target is
@@ -104,20 +106,18 @@ fn unplanned(incident: &Incident, handling: &Handling) -> Access {
 }
 
 /// Describes the requested fix.
-fn fix_field(handling: &Handling, view: &RequestView) -> (String, String) {
+fn fix_text(handling: &Handling, view: &RequestView) -> String {
     let request = &view.request;
     let is_manual = handling.request != Some(request.id);
     let state = match request.state {
         // Omit the state of a running manual fix, because chats do not update this card when the
         // fix ends.
         RequestState::Running | RequestState::Verifying if is_manual => String::new(),
-        RequestState::Awaiting => ": needs approval".to_string(),
         state => format!(": {}", state.word()),
     };
     let by = if is_manual { format!(", requested by {}", request.ask.person) } else { String::new() };
     let approved = approved_by(view).map(|names| format!(", approved by {names}")).unwrap_or_default();
-    let text = format!("{}{by}{approved}, request {}{state}", title(request), request.id.short());
-    (FIX[0].to_string(), text)
+    format!("{}{by}{approved}, request {}{state}", title(request), request.id.short())
 }
 
 /// The incident's details and alerts at this moment, without buttons.
@@ -166,7 +166,7 @@ pub fn notice(notice: &HealingNotice, labels: impl Fn(&str) -> BTreeMap<String, 
     match notice {
         HealingNotice::Escalation { incident, why, history } => call(incident, why, history, &of(incident)),
         HealingNotice::Message { incident, rule, text } => {
-            told(incident, rule, text.as_deref(), &of(incident))
+            rule_message(incident, rule, text.as_deref(), &of(incident))
         }
         HealingNotice::StormBegan { cluster } => storm(cluster, &labels(cluster), true),
         HealingNotice::StormEnded { cluster } => storm(cluster, &labels(cluster), false),
@@ -195,7 +195,12 @@ fn call(incident: &Incident, why: &str, history: &[String], labels: &BTreeMap<St
 }
 
 /// The notice that a healing rule sends.
-fn told(incident: &Incident, rule: &str, words: Option<&str>, labels: &BTreeMap<String, String>) -> Card {
+fn rule_message(
+    incident: &Incident,
+    rule: &str,
+    words: Option<&str>,
+    labels: &BTreeMap<String, String>,
+) -> Card {
     let place = incident.group.place();
     Card {
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
@@ -299,7 +304,7 @@ fn text(incident: &Incident, handling: &Handling, fix: Fix, has_reason_field: bo
             Some(format!("Rule \"{}\" proposes a fix. It starts after an approval.", execution.rule))
         }
         (_, Some(execution)) => Some(format!("Rule \"{}\" is running.", execution.rule)),
-        (None, None) => rests(handling).map(|(words, why)| match has_reason_field {
+        (None, None) => why_no_fix(handling).map(|(words, why)| match has_reason_field {
             true => format!("{words}."),
             false => format!("{words}: {why}."),
         }),
@@ -315,25 +320,46 @@ fn text(incident: &Incident, handling: &Handling, fix: Fix, has_reason_field: bo
 
 /// Returns a heading and the reason why no healing rule acts. The reason can quote the result of a
 /// fix, which some readers of the incident may not see.
-fn rests(handling: &Handling) -> Option<(&'static str, &str)> {
-    match (&handling.rests, &handling.note) {
-        (Some(rests), _) => Some(("No more automatic fixes", rests)),
+fn why_no_fix(handling: &Handling) -> Option<(&'static str, &str)> {
+    match (&handling.stop_reason, &handling.note) {
+        (Some(stop_reason), _) => Some(("No more automatic fixes", stop_reason)),
         (None, Some(note)) => Some(("No automatic fix for now", note)),
         (None, None) => None,
     }
 }
 
-fn step(healing: &heal::incident::Healing, fix: Fix) -> StepLine {
-    let (state, result) = match healing.result {
-        None if fix == Some((healing.request, RequestState::Awaiting)) => ("waiting", "needs approval"),
-        None => ("working", "in progress"),
-        Some(HealingResult::Effective) => ("done", "helped"),
-        Some(HealingResult::Ineffective) => ("failed", "did not help"),
-        Some(HealingResult::NotDone) if healing.is_partial => ("waiting", "stopped before its last step"),
-        Some(HealingResult::NotDone) if fix == Some((healing.request, RequestState::Denied)) => {
-            ("waiting", "denied, nothing was changed")
+/// Describes how far a fix by a rule has come. `state` is the state of its request, if known.
+pub fn fix_result(
+    healing: &Healing,
+    handling: &Handling,
+    state: Option<RequestState>,
+) -> (Tone, &'static str) {
+    let task = handling.execution.as_ref().map(|execution| &execution.task);
+    match (healing.result, task) {
+        (None, _) if state == Some(RequestState::Awaiting) => (Tone::Waiting, "needs approval"),
+        (None, Some(Task::Verify { .. })) => (Tone::Working, "waiting for the alerts to end"),
+        (None, Some(Task::Wait { .. })) => (Tone::Working, "waiting before the rule continues"),
+        (None, _) => (Tone::Working, "in progress"),
+        (Some(HealingResult::Effective), _) => (Tone::Good, "helped"),
+        (Some(HealingResult::Ineffective), _) => (Tone::Bad, "did not help"),
+        (Some(HealingResult::NotDone), _) if healing.is_partial => {
+            (Tone::Neutral, "stopped before its last step")
         }
-        Some(HealingResult::NotDone) => ("waiting", "nothing was changed"),
+        (Some(HealingResult::NotDone), _) if state == Some(RequestState::Denied) => {
+            (Tone::Neutral, "denied, nothing was changed")
+        }
+        (Some(HealingResult::NotDone), _) => (Tone::Neutral, "nothing was changed"),
+    }
+}
+
+fn step(healing: &Healing, handling: &Handling, fix: Fix) -> StepLine {
+    let state = fix.filter(|(request, _)| *request == healing.request).map(|(_, state)| state);
+    let (tone, result) = fix_result(healing, handling, state);
+    let state = match tone {
+        Tone::Neutral | Tone::Waiting => "waiting",
+        Tone::Working => "working",
+        Tone::Good => "done",
+        Tone::Bad | Tone::Urgent => "failed",
     };
     StepLine { state: state.into(), text: format!("{}: {result}", healing.words()) }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     badge, length,
-    state::{approved_by, note, tone},
+    state::{approved_by, note, request_tone},
     time,
     title::title,
 };
@@ -15,11 +15,13 @@ use crate::{
 };
 use heal::incident::{End, Incident};
 use jiff::Timestamp;
-use ledger::{Request, RequestState, RequestView};
+use ledger::{DENIED_BY, Request, RequestState, RequestView};
 use std::collections::BTreeMap;
 
 /// Separates the change from its result in a title.
 const BEFORE_RESULT: &str = ": ";
+/// Separates a result from its details, such as the approvers.
+const BEFORE_DETAILS: &str = ", ";
 
 pub fn result(view: &RequestView, labels: &BTreeMap<String, String>) -> Card {
     let request = &view.request;
@@ -39,7 +41,7 @@ pub fn result(view: &RequestView, labels: &BTreeMap<String, String>) -> Card {
     };
     // Put the reason into the text: rooms show the title even to people who may not read the
     // request.
-    Card { finished: why.is_some(), text: why, ..about(request, labels, tone(view, false), &result) }
+    Card { finished: why.is_some(), text: why, ..about(request, labels, request_tone(request), &result) }
 }
 
 /// Splits the result from its reason, such as `denied by bob` and `not during the sale`.
@@ -77,7 +79,7 @@ pub fn decided(request: &Request, labels: &BTreeMap<String, String>) -> Card {
 }
 
 /// A message that a runbook posts. It can contain values from the cluster.
-pub fn told(request: &Request, labels: &BTreeMap<String, String>, text: &str) -> Card {
+pub fn message(request: &Request, labels: &BTreeMap<String, String>, text: &str) -> Card {
     let text = Some(without_backticks(text));
     Card { title: title(request), text, ..about(request, labels, Tone::Neutral, "") }
 }
@@ -91,10 +93,23 @@ fn about(request: &Request, labels: &BTreeMap<String, String>, tone: Tone, says:
     }
 }
 
-/// Splits the title of a one-line card into the change and its result, without the approvers.
-pub fn split_title(title: &str) -> Option<(&str, &str)> {
-    let (change, result) = title.rsplit_once(BEFORE_RESULT)?;
-    Some((change, result.split(", ").next().unwrap_or_default()))
+/// The parts of a one-line card about a request.
+#[derive(Debug, PartialEq, Eq)]
+pub struct LineParts<'a> {
+    pub change: &'a str,
+    /// The result without the approvers, such as `done in 5 s`.
+    pub result: &'a str,
+    /// The reason that somebody gave for a denial.
+    pub denial: Option<&'a str>,
+}
+
+/// Reads a card that `about` drew. Rooms store only the drawn card, so this parses its title.
+/// Returns `None` for a card that is not one line, or that has buttons for a request.
+pub fn line_parts(card: &Card) -> Option<LineParts<'_>> {
+    let (change, result) = card.title.rsplit_once(BEFORE_RESULT)?;
+    let result = result.split(BEFORE_DETAILS).next().unwrap_or_default();
+    let denial = card.text.as_deref().filter(|_| result.starts_with(DENIED_BY));
+    (card.is_line() && card.request.is_none()).then_some(LineParts { change, result, denial })
 }
 
 /// Reports how an incident ended. `fix` is the request that healed it. Returns `None` if the
@@ -131,5 +146,5 @@ pub fn not_paged(incident: &Incident, labels: &BTreeMap<String, String>) -> Card
 }
 
 fn approval(view: &RequestView) -> String {
-    approved_by(view).map(|names| format!(", approved by {names}")).unwrap_or_default()
+    approved_by(view).map(|names| format!("{BEFORE_DETAILS}approved by {names}")).unwrap_or_default()
 }

@@ -11,13 +11,15 @@ mod text;
 mod title;
 
 pub use fields::requester;
-pub use incident::{end as incident_end, incident, incident_details, notice, standing};
-pub use line::{decided, ending, needs_approval, not_paged, recovery, result, split_title, told};
+pub use incident::{end as incident_end, fix_result, incident, incident_details, notice, standing};
+pub use line::{
+    LineParts, decided, ending, line_parts, message, needs_approval, not_paged, recovery, result,
+};
 pub use request::{alarm, details, plain_value, question, request};
-pub use state::{approved_by, cancelled_by, is_not_undone, request_tone};
+pub use state::{approved_by, cancelled_by, request_tone, state_words, status, view_tone};
 pub use steps::step;
 pub use text::text;
-pub use title::title;
+pub use title::{break_glass_change, title};
 
 use crate::cards::card::{Button, Card, ClusterBadge, Code, Table, Tone};
 use actions::{cluster::is_production, query::Answer};
@@ -64,6 +66,13 @@ pub fn refusal(refusal: &Refusal) -> Card {
         Refusal::PlanChanged => "The plan has changed",
         Refusal::Answered => "Already answered",
         Refusal::NoSuchRequest => "Request not found",
+        Refusal::NotAsked => "Not waiting for this answer",
+        Refusal::NeedsWhy => "Needs a reason",
+        Refusal::KeyReused => "Key already used",
+        Refusal::ForgedVote => "Forged vote",
+        Refusal::RateLimit { .. } => "Too many requests",
+        Refusal::CapReached { .. } => "Limit reached",
+        Refusal::Invalid { .. } => "Invalid request",
         Refusal::Policy { .. } => "Not allowed",
     };
     Card { text: Some(refusal.to_string()), ..Card::titled(Tone::Bad, title) }

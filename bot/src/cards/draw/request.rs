@@ -4,7 +4,7 @@ use super::{
     badge,
     fields::fields,
     head,
-    state::{failed_verification, is_not_undone, is_past_time, sentence, status, temporary, tone},
+    state::{failed_verification, is_past_time, sentence, status, temporary, view_tone},
     steps::{checks, steps},
     time,
     title::title,
@@ -15,7 +15,9 @@ use crate::{
 };
 use actions::{objects::yaml, words};
 use jiff::Timestamp;
-use ledger::{Asks, Decision, Request, RequestState, RequestView, RunChoice, RunQuestion, Step, StepRecord};
+use ledger::{
+    Decision, QuestionKind, Request, RequestState, RequestView, RunChoice, RunQuestion, Step, StepRecord,
+};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -27,7 +29,7 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
     let asked = view.asks();
     let code = match asked.map(|asked| &asked.asks) {
         // The runbook shows this value to people before they approve the rest of its plan.
-        Some(Asks::Approval { show, .. }) if !show.is_null() => {
+        Some(QuestionKind::Approval { show, .. }) if !show.is_null() => {
             Some(Code { language: "text".into(), text: head(&plain_value(show)) })
         }
         _ => match printed(view) {
@@ -37,7 +39,7 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
         },
     };
     Card {
-        status: Some(status(view, past_time)),
+        status: Some(status(view, now)),
         cluster: Some(badge(&plan.target.cluster, labels)),
         text: sentence(view, past_time),
         fields: fields(view),
@@ -50,7 +52,7 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
         digest: Some(asked.map_or(request.digest, RunQuestion::digest).to_string()),
         finished: is_finished(request, past_time),
         guard: Guard::view(view),
-        ..Card::titled(tone(view, past_time), title(request))
+        ..Card::titled(view_tone(view, now), title(request))
     }
 }
 
@@ -103,8 +105,7 @@ pub fn details(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
 /// Alerts a person that the result of a run is unknown, or that its undo has failed.
 pub fn alarm(view: &RequestView, labels: &BTreeMap<String, String>, now: Timestamp) -> Card {
     let mut card = self::request(view, labels, now);
-    let result = if is_not_undone(&view.request) { "Not undone" } else { "Result unknown" };
-    card.title = format!("{result}: {}", view.request.plan.summary);
+    card.title = format!("{}: {}", status(view, now), card.title);
     card.code = None;
     // Omit the buttons. This message links to the request's own card, which has them.
     (card.buttons, card.request, card.digest) = (Vec::new(), None, None);
@@ -114,8 +115,9 @@ pub fn alarm(view: &RequestView, labels: &BTreeMap<String, String>, now: Timesta
 /// Alerts people that a started run needs their decision.
 pub fn question(view: &RequestView, labels: &BTreeMap<String, String>, now: Timestamp) -> Card {
     let mut card = alarm(view, labels, now);
-    card.title = format!("Needs a decision: {}", view.request.plan.summary);
-    // This card never changes, so its button opens the page with the possible answers.
+    card.title = format!("Needs a decision: {}", title(&view.request));
+    // Petrel never updates this message, so buttons with answers would become outdated. Link to the
+    // request's page, which shows the current choices.
     card.buttons = vec![Button { link: card.link.clone(), ..Button::new("details", "Decide", "primary") }];
     card
 }
@@ -151,7 +153,7 @@ fn buttons(view: &RequestView, past_time: bool) -> Vec<Button> {
         buttons.push(Button { wants_reason: true, ..button("deny", "Deny", "danger") });
     }
     if let Some(asked) = view.asks() {
-        let is_paused = matches!(asked.asks, Asks::Paused { .. });
+        let is_paused = matches!(asked.asks, QuestionKind::Paused { .. });
         let choices = asked.choices(&request.plan, &view.steps).into_iter().map(|choice| match choice {
             RunChoice::Approve => button("approve", "Approve", "primary"),
             RunChoice::Deny => Button { wants_reason: true, ..button("deny", "Deny", "danger") },

@@ -5,8 +5,8 @@ use crate::cards::{card::Tone, visible::without_backticks};
 use actions::{runner::main_reasons, shorten::cut};
 use jiff::Timestamp;
 use ledger::{
-    Actor, Asks, CANCELLED_BY, Decision, NOT_UNDONE_YET, Quorum, Request, RequestState, RequestView,
-    RunFailure, RunQuestion, Tally, Verdict, tally,
+    Actor, CANCELLED_BY, Decision, QuestionKind, Quorum, Request, RequestState, RequestView, RunFailure,
+    RunQuestion, Tally, Verdict, tally,
 };
 
 /// Maximum length of each reason on the card of a failed verification, in characters.
@@ -29,17 +29,18 @@ pub(super) fn temporary(view: &RequestView) -> Option<Timestamp> {
     view.request.plan.temporary_until(&view.steps).filter(|_| view.request.cancel.is_none())
 }
 
-pub(super) fn tone(view: &RequestView, past_time: bool) -> Tone {
+/// The colour of a request on its card and in lists.
+pub fn view_tone(view: &RequestView, now: Timestamp) -> Tone {
     let request = &view.request;
     match request.state {
-        _ if past_time => Tone::Neutral,
+        _ if is_past_time(request, now) => Tone::Neutral,
         _ if view.asks().is_some() => Tone::Waiting,
         state if request.ask.break_glass && !state.is_final() => Tone::Urgent,
         _ => request_tone(request),
     }
 }
 
-/// The colour of a request in lists, which do not load its run.
+/// The colour of a request, regardless of its run and its expiry.
 pub fn request_tone(request: &Request) -> Tone {
     match request.state {
         RequestState::Unknown => Tone::Urgent,
@@ -55,9 +56,18 @@ pub fn request_tone(request: &Request) -> Tone {
     }
 }
 
-pub(super) fn status(view: &RequestView, past_time: bool) -> String {
+/// Names a stored state, for filters and log entries. Use [`status`] to describe a request.
+pub fn state_words(state: RequestState) -> String {
+    match state {
+        RequestState::Unknown => "Result unknown".into(),
+        state => upper(state.word()),
+    }
+}
+
+/// Returns the state of a request in a few words. Cards and all lists use these words.
+pub fn status(view: &RequestView, now: Timestamp) -> String {
     let request = &view.request;
-    if past_time {
+    if is_past_time(request, now) {
         return "Expired".into();
     }
     match (request.state, &request.decision) {
@@ -65,7 +75,10 @@ pub(super) fn status(view: &RequestView, past_time: bool) -> String {
             let missing = missing(&tally(quorum, &request.ask.person, &view.votes));
             format!("Needs {}", missing.unwrap_or_else(|| "approval".into()))
         }
-        (RequestState::Planned, _) => "Dry run".into(),
+        (RequestState::Refused, _) if request.ask.dry_run => "Refused dry run".into(),
+        (RequestState::Approved, _) if request.ask.not_before.is_some_and(|at| at > now) => {
+            "Scheduled".into()
+        }
         (RequestState::Approved, _) if waits(view) => "Waiting".into(),
         (RequestState::Approved, _) => "Queued".into(),
         _ if view.asks().is_some() => "Needs a decision".into(),
@@ -73,7 +86,7 @@ pub(super) fn status(view: &RequestView, past_time: bool) -> String {
         (RequestState::Running, _) if temporary(view).is_some() => "In effect".into(),
         (RequestState::Running, _) if waits(view) => "Waiting".into(),
         _ if is_not_undone(request) => "Not undone".into(),
-        (state, _) => upper(state.word()),
+        (state, _) => state_words(state),
     }
 }
 
@@ -117,9 +130,7 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
         RequestState::Running | RequestState::Verifying => match (&request.cancel, view.asks()) {
             (_, Some(asked)) => without_backticks(&question_text(asked)),
             // Report a failing undo even if somebody has cancelled the temporary change.
-            _ if progress().is_some_and(|line| line.starts_with(NOT_UNDONE_YET)) => {
-                progress().unwrap_or_default()
-            }
+            _ if view.run.as_ref().is_some_and(|run| run.undo_is_late) => progress().unwrap_or_default(),
             (Some(by), None) => format!("{}. It stops at the next safe point.", cancelled_by(request, by)),
             (None, None) if temporary(view).is_some() => {
                 "This change is temporary. Petrel undoes it at the end.".into()
@@ -141,9 +152,7 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
         RequestState::Unknown if is_not_undone(request) => {
             format!("Petrel could not undo this change. {note}Check {} now.", request.plan.target)
         }
-        RequestState::Unknown => {
-            format!("{note}Check {} now: the change may or may not have been made.", request.plan.target)
-        }
+        RequestState::Unknown => format!("{note}Check {} now.", request.plan.target),
     };
     let text = text.trim().to_string();
     (!text.is_empty()).then_some(text)
@@ -160,7 +169,7 @@ pub fn cancelled_by(request: &Request, by: &Actor) -> String {
 }
 
 /// Whether Petrel gave up an undo.
-pub fn is_not_undone(request: &Request) -> bool {
+fn is_not_undone(request: &Request) -> bool {
     request.failure == Some(RunFailure::UndoFailed)
 }
 
@@ -186,7 +195,7 @@ fn summary(request: &Request, report: &str) -> String {
     let reasons =
         main_reasons(report).map(|reason| upper(&cut(&format!("{}.", reason.trim_end_matches('.')), REASON)));
     let reasons = reasons.collect::<Vec<_>>().join("\n");
-    let before = match request.plan.blast.was_failing() {
+    let before = match request.plan.blast.was_failing {
         true => "Pods were already failing before this change, so it is probably not the cause. ",
         false => "",
     };
@@ -197,30 +206,30 @@ fn summary(request: &Request, report: &str) -> String {
 /// answers.
 fn question_text(asked: &RunQuestion) -> String {
     match &asked.asks {
-        Asks::Failure { why } => {
+        QuestionKind::Failure { why } => {
             format!(
                 "Step {} failed: {}. How should the run continue?",
                 asked.step + 1,
                 why.trim_end_matches('.')
             )
         }
-        Asks::Denied { why } => {
+        QuestionKind::Denied { why } => {
             format!(
                 "{}. Undo the changes so far, or stop the run to keep them.",
                 upper(why.trim_end_matches('.'))
             )
         }
-        Asks::Approval { quorum, .. } if quorum.groups.is_empty() => {
+        QuestionKind::Approval { quorum, .. } if quorum.groups.is_empty() => {
             "The requester, or anybody else who may make this change, must approve the next steps.".into()
         }
-        Asks::Approval { quorum, .. } => {
+        QuestionKind::Approval { quorum, .. } => {
             let nobody = Tally::Waiting { have: 0, need: quorum.votes };
             format!("The next steps wait for {}.", approvers(quorum, &nobody))
         }
-        Asks::Overwrite { why } => {
+        QuestionKind::Overwrite { why } => {
             format!("{}. Undo this run's change anyway?", upper(why.trim_end_matches('.')))
         }
-        Asks::Paused { by } => {
+        QuestionKind::Paused { by } => {
             format!("Paused for break-glass request {}. Continue when that is done.", by.short())
         }
     }

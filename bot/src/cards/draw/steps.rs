@@ -13,7 +13,7 @@ pub(super) fn steps(view: &RequestView) -> Vec<StepLine> {
         |phase: Phase, index: u32| view.steps.iter().find(|step| (step.phase, step.index) == (phase, index));
     let line = |phase: Phase, index: u32, step: &Step| {
         let record = record(phase, index);
-        let text = format!("{}{}", prefix(phase), words::step(step, &request.plan.target));
+        let text = format!("{}{}", prefix(phase), words::masked_step(step, &request.plan.target));
         let took =
             record.and_then(|record| Some(record.ended_at?.duration_since(record.intended_at).as_secs()));
         let (state, text) = match record.map(|record| record.state) {

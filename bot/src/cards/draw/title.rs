@@ -3,6 +3,9 @@
 use super::upper;
 use ledger::{MaskedPlan, Request};
 
+/// The start of the title of a break-glass request.
+const BREAK_GLASS_PREFIX: &str = "Break-glass: ";
+
 /// Returns the change, such as `Update checkout 3.0.7 → 3.1.0`, or the plan's summary.
 pub fn title(request: &Request) -> String {
     let plan = &request.plan;
@@ -11,14 +14,19 @@ pub fn title(request: &Request) -> String {
         Some(change) => format!("update {change}"),
         None => plan.summary.clone(),
     };
-    if request.ask.break_glass { format!("Break-glass: {what}") } else { upper(&what) }
+    if request.ask.break_glass { format!("{BREAK_GLASS_PREFIX}{what}") } else { upper(&what) }
+}
+
+/// Returns the change in a [`title`], or `None` if the request did not use break-glass.
+pub fn break_glass_change(title: &str) -> Option<&str> {
+    title.strip_prefix(BREAK_GLASS_PREFIX)
 }
 
 /// Returns the change of versions if the plan replaces one image, or `None` for other plans.
 pub(super) fn image_change(plan: &MaskedPlan) -> Option<String> {
     // Describe no image change for a drill, which is not an update. Skip plans that change several
     // objects too, because the image may not belong to the target.
-    if plan.fault().is_some() || plan.flow.each || plan.changed().len() > 1 {
+    if plan.is_drill() || plan.flow.each || plan.changed().len() > 1 {
         return None;
     }
     let images = |sign: char| -> Vec<&str> {

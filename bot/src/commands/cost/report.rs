@@ -19,7 +19,7 @@ const SAVINGS: usize = 3;
 
 /// The measured usage of one resource by a pod.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Measured {
+pub(super) struct MeasuredUsage {
     /// The average of the last week.
     pub used: Option<f64>,
     /// A forecast of what the pod needs.
@@ -29,12 +29,12 @@ pub(super) struct Measured {
 /// The measured usage of a pod, in cores and bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage {
-    cpu: Measured,
-    memory: Measured,
+    cpu: MeasuredUsage,
+    memory: MeasuredUsage,
 }
 
 impl Usage {
-    pub(super) fn of(&mut self, resource: Resource) -> &mut Measured {
+    pub(super) fn of(&mut self, resource: Resource) -> &mut MeasuredUsage {
         match resource {
             Resource::Cpu => &mut self.cpu,
             Resource::Memory => &mut self.memory,
@@ -54,7 +54,7 @@ struct ResourceSum {
 
 impl ResourceSum {
     /// Adds a pod. Returns how much of its request the pod does not need.
-    fn add(&mut self, requested: f64, measured: Measured) -> f64 {
+    fn add(&mut self, requested: f64, measured: MeasuredUsage) -> f64 {
         if let Some(used) = measured.used {
             *self.used.get_or_insert(0.0) += used;
         }
@@ -328,8 +328,8 @@ mod tests {
     fn card(by: &str, objects: &[KnownObject], prices: &Prices) -> Card {
         let usage = [("web-1", [0.75, GIB]), ("web-2", [3.0, GIB]), ("new-1", [0.0, 0.0])];
         let usage = usage.map(|(pod, [cores, bytes])| {
-            let cpu = Measured { used: Some(0.5), needed: Some(cores) };
-            let memory = Measured { used: Some(GIB), needed: Some(bytes) };
+            let cpu = MeasuredUsage { used: Some(0.5), needed: Some(cores) };
+            let memory = MeasuredUsage { used: Some(GIB), needed: Some(bytes) };
             (format!("prod-eu/shop/{pod}"), Usage { cpu, memory })
         });
         let costs = Costs {

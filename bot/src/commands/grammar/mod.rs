@@ -64,9 +64,9 @@ impl ParsedCommand {
     /// command.
     pub fn canonical(&self) -> &str {
         match self {
-            ParsedCommand::Ask(line) => &line.canonical,
-            ParsedCommand::Query(line) => &line.canonical,
-            ParsedCommand::Own(line) => &line.canonical,
+            ParsedCommand::Ask(command) => &command.canonical,
+            ParsedCommand::Query(command) => &command.canonical,
+            ParsedCommand::Own(command) => &command.canonical,
         }
     }
 }
@@ -101,7 +101,7 @@ pub struct QueryLine {
 /// A command that Petrel answers itself.
 #[derive(Clone)]
 pub struct OwnLine {
-    pub command: OwnCommand,
+    pub kind: OwnCommand,
     /// The cluster, for commands with a target.
     pub cluster: Option<String>,
     /// The namespace, for commands with a target.
@@ -267,7 +267,7 @@ fn understand(
             let canonical = print::print(None, &command, inner, Some((&cluster, namespace.as_deref())));
             let cluster = Some(cluster);
             Ok(ParsedCommand::Own(OwnLine {
-                command: own,
+                kind: own,
                 cluster,
                 namespace,
                 matches: inner.clone(),
@@ -277,7 +277,7 @@ fn understand(
         CommandEntry::Own(own) => {
             let canonical = print::print(None, &command, inner, None);
             Ok(ParsedCommand::Own(OwnLine {
-                command: own,
+                kind: own,
                 cluster: None,
                 namespace: None,
                 matches: inner.clone(),

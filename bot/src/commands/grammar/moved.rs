@@ -17,8 +17,8 @@ pub fn object(line: &str) -> Option<(Option<&'static str>, String)> {
     })
 }
 
-/// Replaces the object of a command, including its namespace and cluster. The result may be
-/// invalid.
+/// Replaces the object of a command, including its namespace and cluster. Does not check that the
+/// new command is valid.
 pub fn moved(line: &str, object: &Target) -> Option<String> {
     let mut texts = without_place(texts(line)?);
     let at = position(&texts)?;

@@ -3,7 +3,7 @@
 use super::{
     kubectl,
     split::{MAX_COMMAND_CHARS, SplitError, Word, is_invisible},
-    tree::{BREAK_GLASS, entries, entry, example, named},
+    tree::{BREAK_GLASS, CommandEntry, entries, entry, example, named},
 };
 use crate::cards::{Button, Card, Code, Tone};
 use actions::catalogue::{Kind, Parameter};
@@ -373,6 +373,16 @@ fn unknown_command(typed: &str, words: &[Word]) -> UsageError {
 
 fn unknown_option(option: &str, command: &str, tree: Option<&clap::Command>, words: &[Word]) -> UsageError {
     let wrong = UsageError::at(option, words, format!("{command} has no option '{option}'"));
+    if option.trim_start_matches('-') == BREAK_GLASS
+        && matches!(entry(command), Some(CommandEntry::Action(_)))
+    {
+        let rest = words.iter().map(|word| word.text.as_str()).filter(|text| *text != option);
+        let rest = rest.skip_while(|text| text.eq_ignore_ascii_case(BREAK_GLASS));
+        // Correct only the plain option, because `--break-glass=false` means the opposite.
+        let is_plain = words.iter().any(|word| word.text == option);
+        let corrected = is_plain.then(|| [BREAK_GLASS].into_iter().chain(rest).map(String::from).collect());
+        return UsageError { corrected, ..wrong }.hint(format!("Put `{BREAK_GLASS}` before the command."));
+    }
     if let Some(advice) = kubectl::option_advice(command, option) {
         return wrong.hint(advice.into());
     }

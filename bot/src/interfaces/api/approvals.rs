@@ -81,7 +81,7 @@ pub struct WaitQuery {
 #[utoipa::path(post, path = "/api/v1/approvals", request_body = ApprovalBody,
     params(("Idempotency-Key" = Option<String>, Header, description = "Up to 150 printable characters")),
     responses((status = 200, body = Approval), (status = 400, body = Problem),
-        (status = 422, body = Problem, description = "`started_by` is not a person in the policy file")))]
+        (status = 422, body = Problem, description = "`started_by` is not a person in the policy file, or the key belongs to a different request")))]
 pub(super) async fn request_approval(
     State(app): State<App>,
     Bearer(actor): Bearer,

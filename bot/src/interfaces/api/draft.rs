@@ -74,7 +74,7 @@ async fn changes(
             RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => false,
             _ => return None,
         };
-        let (at, ask) = (request.created_at.strftime("%H:%M"), &request.ask);
+        let (at, ask) = (request.created_at.strftime("%H:%M UTC"), &request.ask);
         Some(ManualRequest {
             action: ask.action.clone(),
             parameters: ask.parameters.clone(),

@@ -45,13 +45,21 @@ impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Problem {
         let status = match refusal {
             Refusal::NoSuchRequest => StatusCode::NOT_FOUND,
-            Refusal::TooLate { .. } | Refusal::VotedAlready | Refusal::PlanChanged | Refusal::Answered => {
-                StatusCode::CONFLICT
-            }
+            Refusal::Invalid { .. } => StatusCode::BAD_REQUEST,
+            Refusal::KeyReused => StatusCode::UNPROCESSABLE_ENTITY,
+            Refusal::RateLimit { .. } => StatusCode::TOO_MANY_REQUESTS,
+            Refusal::TooLate { .. }
+            | Refusal::VotedAlready
+            | Refusal::PlanChanged
+            | Refusal::Answered
+            | Refusal::NotAsked
+            | Refusal::ForgedVote
+            | Refusal::CapReached { .. } => StatusCode::CONFLICT,
             Refusal::OwnRequest
             | Refusal::NotEntitled { .. }
             | Refusal::TypeCluster { .. }
             | Refusal::Passkey
+            | Refusal::NeedsWhy
             | Refusal::Policy { .. } => StatusCode::FORBIDDEN,
         };
         let title = draw::refusal(&refusal).title;
@@ -96,5 +104,29 @@ impl IntoResponse for Problem {
             headers.insert(header::RETRY_AFTER, header::HeaderValue::from_static("1"));
         }
         response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ledger::Decision;
+
+    #[test]
+    fn a_refusal_has_the_status_and_the_name_of_its_cause() {
+        let Decision::Refuse { reason, .. } = Decision::missing_why("rule".into()) else { panic!("refused") };
+        for (refusal, status, name) in [
+            (Refusal::from_decision(reason), 403, "needs-why"),
+            (Refusal::from_decision("Ask ann.".into()), 403, "policy"),
+            (Refusal::KeyReused, 422, "key-reused"),
+            (Refusal::ForgedVote, 409, "forged-vote"),
+            (Refusal::NotAsked, 409, "not-asked"),
+            (Refusal::CapReached { cap: "few".into(), at_once: 2, running: 2 }, 409, "cap-reached"),
+            (Refusal::RateLimit { requests_per_hour: 2 }, 429, "rate-limit"),
+        ] {
+            let problem = serde_json::to_value(Problem::from(refusal)).unwrap();
+            assert_eq!(problem["status"], status, "{problem}");
+            assert_eq!(problem["refusal"]["refusal"], name);
+        }
     }
 }

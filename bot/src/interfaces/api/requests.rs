@@ -29,7 +29,7 @@ use ledger::{Actor, Decided, Person, Refusal, RequestFilter, RequestId, RequestS
     responses(
         (status = 200, body = Answered),
         (status = 400, body = Problem, description = "Invalid command line"),
-        (status = 422, body = Problem, description = "Petrel cannot plan the action"),
+        (status = 422, body = Problem, description = "Petrel cannot plan the action, or the key belongs to a different command"),
         (status = 503, body = Problem, description = "The database does not answer. Repeat the call with the same key"),
     )
 )]
@@ -127,9 +127,10 @@ pub(super) async fn request(
 #[utoipa::path(post, path = "/api/v1/requests/{id}/votes", params(("id" = String, Path)), request_body = VoteBody,
     responses((status = 200, body = Request),
         (status = 204, description = "Vote accepted; you may not read the request"),
+        (status = 400, body = Problem, description = "A text is too long"),
         (status = 404, body = Problem),
         (status = 409, body = Problem,
-            description = "Voting has ended, you have already voted, or the plan has changed")))]
+            description = "Voting has ended, you have already voted, the plan has changed, a cap is reached, or another vote is forged")))]
 pub(super) async fn vote(
     State(app): State<App>,
     Bearer(actor): Bearer,
@@ -153,6 +154,7 @@ pub(super) async fn vote(
 #[utoipa::path(post, path = "/api/v1/requests/{id}/answers", params(("id" = String, Path)), request_body = AnswerBody,
     responses((status = 200, body = Request),
         (status = 204, description = "Answer accepted; you may not read the request"),
+        (status = 400, body = Problem, description = "The reason is missing or too long"),
         (status = 404, body = Problem),
         (status = 409, body = Problem, description = "The run no longer asks this question")))]
 pub(super) async fn answer(
@@ -177,6 +179,7 @@ pub(super) async fn answer(
 #[utoipa::path(post, path = "/api/v1/requests/{id}/cancel", params(("id" = String, Path)), request_body = CancelBody,
     responses((status = 200, body = Request),
         (status = 204, description = "Request cancelled; you may not read it"),
+        (status = 400, body = Problem, description = "The reason is too long"),
         (status = 404, body = Problem), (status = 409, body = Problem)))]
 pub(super) async fn cancel(
     State(app): State<App>,

@@ -1,7 +1,7 @@
 //! The pages of drills and their reports.
 
 use super::{draw::drill, problem::ErrorPage, viewer::Viewer};
-use crate::{app::App, workers::drill as reports};
+use crate::{app::App, cards::ListedRequest, workers::drill as reports};
 use axum::extract::{Path, State};
 use jiff::Timestamp;
 use maud::Markup;
@@ -11,7 +11,10 @@ const PAGE: u32 = 50;
 
 /// Handles `GET /drills`.
 pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Markup, ErrorPage> {
-    let all = reports::newest(&app, &viewer.who(), PAGE, Timestamp::now()).await?;
+    let (mut all, now) = (Vec::new(), Timestamp::now());
+    for (request, report) in reports::newest(&app, &viewer.who(), PAGE, now).await? {
+        all.push((ListedRequest::read(&app.ledger, request, now).await?, report));
+    }
     Ok(drill::list(&viewer, &all))
 }
 

@@ -4,6 +4,7 @@ use super::draw::home::{HomePage, RunsOutIn};
 use super::problem::ErrorPage;
 use super::viewer::Viewer;
 use crate::app::App;
+use crate::cards::ListedRequest;
 use actions::cluster::Cluster;
 use actions::identity;
 use actions::policy::{Access, Scope, Who};
@@ -18,9 +19,8 @@ use std::time::Duration;
 const ROWS: u32 = 8;
 /// How long the page waits for clusters. It reloads itself later.
 const PATIENCE: Duration = Duration::from_millis(60);
-/// States of requests that have changed a cluster or will do so.
-const CHANGES: [RequestState; 7] = [
-    RequestState::Approved,
+/// States of requests that have started.
+const CHANGES: [RequestState; 6] = [
     RequestState::Running,
     RequestState::Verifying,
     RequestState::Succeeded,
@@ -34,14 +34,21 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
     let in_states =
         |states: Vec<RequestState>| RequestFilter { states, limit: ROWS, ..RequestFilter::default() };
     let filter = IncidentFilter { open: true, limit: ROWS, ..IncidentFilter::default() };
-    let (incidents, silences, waiting, mut asking, changes) = futures::try_join!(
+    let (incidents, silences, waiting, mut asking, approved, changes) = futures::try_join!(
         app.incidents_for(&who, filter, now),
         app.ledger.silences(now),
         app.requests_for(&who, in_states(vec![RequestState::Awaiting]), now),
         app.asking_for(&who, now),
+        app.requests_for(&who, in_states(vec![RequestState::Approved]), now),
         app.requests_for(&who, in_states(CHANGES.to_vec()), now),
     )?;
     asking.truncate(ROWS as usize);
+    let (waiting, asking, approved, changes) = futures::try_join!(
+        ListedRequest::read_all(&app.ledger, waiting.rows, now),
+        ListedRequest::read_all(&app.ledger, asking, now),
+        ListedRequest::read_all(&app.ledger, approved.rows, now),
+        ListedRequest::read_all(&app.ledger, changes.rows, now),
+    )?;
     let (names, _) = app.clusters_for(&who, now);
     let clusters: Vec<Cluster> = names.iter().filter_map(|name| app.clusters.get(name).ok()).collect();
     let health =
@@ -57,9 +64,10 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
         viewer: &viewer,
         incidents: &incidents,
         silences: &silences,
-        waiting: &waiting.rows,
+        waiting: &waiting,
         asking: &asking,
-        changes: &changes.rows,
+        approved: &approved,
+        changes: &changes,
         clusters: &health,
         capacity: &capacity,
         is_production: &|cluster| clusters.iter().any(|one| one.name() == cluster && one.is_production()),

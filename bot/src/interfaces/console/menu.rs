@@ -9,7 +9,7 @@ use crate::{
 use actions::policy::Who;
 use heal::incident::{Group, Incident};
 use jiff::Timestamp;
-use ledger::{Actor, DENIED_BY, LedgerError, Request, RoomMessage};
+use ledger::{Actor, LedgerError, Person, Request, RoomMessage};
 use std::collections::BTreeSet;
 
 /// Number of new messages per room to search for one that the person may read.
@@ -19,7 +19,7 @@ const MAX_SEARCHED_MESSAGES: u32 = 20;
 pub struct Menu {
     /// Entries that need the person's attention, most urgent first.
     pub needs: Vec<Need>,
-    /// Unread messages about the person's own requests, such as results.
+    /// Unread messages about the person's own requests, and break-glass requests by others.
     pub news: Vec<Need>,
     /// The rooms, each with whether it has new messages.
     pub rooms: Vec<(String, bool)>,
@@ -72,19 +72,32 @@ impl Need {
         Need { link: format!("/requests/{}", request.id), verb: verb.into(), what, cluster, why: None }
     }
 
-    /// Returns a menu entry when the person's own request has ended or needs a new approval. The
-    /// entry links to the message in its room, and disappears once the person has read it.
+    /// Returns a menu entry when the person's own request has ended or needs a new approval, or
+    /// when somebody else has used break-glass. The entry links to the message in its room, and
+    /// disappears once the person has read it.
     fn news(message: &RoomMessage, who: &Who) -> Option<Need> {
         let card: Card = serde_json::from_value(message.card.clone()?).ok()?;
-        let is_own = card.guard.asker.as_ref() == Some(&who.person);
+        let link = format!("{}#m{}", address::room(message.place.room()), message.id);
+        Need::of_card(card, link, &who.person)
+    }
+
+    fn of_card(card: Card, link: String, reader: &Person) -> Option<Need> {
+        let asker = card.guard.asker.as_ref()?;
+        let cluster = card.cluster.as_ref().map(|cluster| cluster.name.clone()).unwrap_or_default();
+        if asker != reader {
+            // Skip dry runs and refused requests. They have no run, so their cards have no steps.
+            let has_run = card.request.is_some() && !card.steps.is_empty();
+            let what = draw::break_glass_change(&card.title).filter(|_| has_run)?.into();
+            return Some(Need { link, verb: format!("Break-glass by {asker}"), what, cluster, why: None });
+        }
         // The menu has little space, so begin with the result, and leave out the approvers.
-        let (what, result) = draw::split_title(&card.title)?;
-        (is_own && card.is_line() && card.request.is_none()).then(|| Need {
-            link: format!("{}#m{}", address::room(message.place.room()), message.id),
+        let draw::LineParts { change, result, denial } = draw::line_parts(&card)?;
+        Some(Need {
+            link,
             verb: draw::upper(result),
-            what: what.into(),
-            cluster: card.cluster.map(|cluster| cluster.name).unwrap_or_default(),
-            why: card.text.filter(|_| result.starts_with(DENIED_BY)),
+            what: change.into(),
+            cluster,
+            why: denial.map(String::from),
         })
     }
 
@@ -100,5 +113,32 @@ impl Need {
             cluster: incident.group.cluster().unwrap_or_default().to_string(),
             why: None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        access::guard::Guard,
+        cards::{StepLine, Tone},
+    };
+    use ledger::{RequestId, testing};
+
+    #[test]
+    fn a_break_glass_request_with_a_run_is_news_for_others() {
+        let mut request = testing::request("checkout", testing::allow());
+        request.ask.break_glass = true;
+        let card = Card {
+            request: Some(RequestId::new()),
+            steps: vec![StepLine { state: "done".into(), text: "restart".into() }],
+            guard: Guard::request(&request),
+            ..Card::titled(Tone::Urgent, draw::title(&request))
+        };
+        let news = |card: Card, reader: &str| Need::of_card(card, String::new(), &Person(reader.into()));
+        assert_eq!(news(card.clone(), "bob").unwrap().verb, "Break-glass by ann");
+        assert_eq!(news(card.clone(), "bob").unwrap().what, request.plan.summary);
+        assert_eq!(news(card.clone(), "ann"), None);
+        assert_eq!(news(Card { steps: Vec::new(), ..card }, "bob"), None);
     }
 }

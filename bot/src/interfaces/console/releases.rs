@@ -1,6 +1,6 @@
 //! The pages `/releases` and `/releases/{namespace}/{name}`: Helm releases on all clusters.
 
-use super::draw::release::{self, Forms, Installed};
+use super::draw::release::{self, Forms, ReleaseInCluster};
 use super::problem::ErrorPage;
 use super::rooms::offers;
 use super::viewer::Viewer;
@@ -56,7 +56,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Marku
             let newest = &history[0];
             if app.may_query(&who, &access(name, Some(&newest.namespace)), now).is_ok() {
                 let own = workloads.iter().filter(|one| one.cluster == *name && belongs(one, newest));
-                found.push(Installed { cluster, newest, workloads: own.collect() });
+                found.push(ReleaseInCluster { cluster, newest, workloads: own.collect() });
             }
         }
     }

@@ -2,13 +2,13 @@
 
 use super::draw::card::Clicks;
 use super::draw::layout::{Here, page};
-use super::draw::{request as drawn, state_words};
+use super::draw::request as drawn;
 use super::problem::ErrorPage;
 use super::rooms::card_with_room;
 use super::viewer::Viewer;
 use super::{address, zone};
 use crate::app::App;
-use crate::cards::{Button, Card, request::with_earlier, visible};
+use crate::cards::{Button, Card, ListedRequest, draw::state_words, request::with_earlier, visible};
 use crate::timeline::TimelineSubject;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
@@ -107,7 +107,9 @@ pub(super) async fn list(
     headers: HeaderMap,
 ) -> Result<Markup, ErrorPage> {
     let filter_by = asked.filter(zone::of(&headers));
-    let found = app.requests_for(&viewer.who(), filter_by, Timestamp::now()).await?;
+    let now = Timestamp::now();
+    let found = app.requests_for(&viewer.who(), filter_by, now).await?;
+    let rows = ListedRequest::read_all(&app.ledger, found.rows, now).await?;
     let production: BTreeSet<String> =
         app.clusters.all().iter().filter(|c| c.is_production()).map(|c| c.name().to_string()).collect();
     Ok(page(
@@ -118,11 +120,11 @@ pub(super) async fn list(
             h1 { "Requests" }
             (filter(&app, &viewer, &asked))
             div id="live" data-refresh="5" {
-                @if found.rows.is_empty() {
+                @if rows.is_empty() {
                     p.empty { @if asked.is_empty() { "No requests yet." } @else { "No requests match." } }
                 }
                 ol.requests {
-                    @for one in &found.rows { (drawn::row(one, production.contains(&one.plan.target.cluster))) }
+                    @for one in &rows { (drawn::row(one, production.contains(&one.request.plan.target.cluster))) }
                 }
             }
             nav.pages aria-label="pages" {

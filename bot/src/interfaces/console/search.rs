@@ -6,12 +6,12 @@ use super::problem::ErrorPage;
 use super::rooms::rooms;
 use super::viewer::Viewer;
 use crate::app::App;
-use crate::cards::visible;
+use crate::cards::{draw, visible};
 use crate::commands::{find, grammar};
 use actions::policy::Who;
 use axum::extract::{Query, State};
 use jiff::Timestamp;
-use ledger::{IncidentFilter, LedgerError, RequestFilter};
+use ledger::{IncidentFilter, LedgerError, Request, RequestFilter};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -103,7 +103,7 @@ async fn by_id(app: &App, who: &Who, typed: &str, now: Timestamp) -> Result<Vec<
     let mut all = Vec::new();
     for id in app.ledger.find_request(short).await? {
         if let Some(view) = app.view_for(who, id, now).await? {
-            all.push(found(format!("/requests/{id}"), view.request.plan.summary, "Request"));
+            all.push(found(format!("/requests/{id}"), title(&view.request), "Request"));
         }
     }
     for id in app.ledger.find_incident(short).await? {
@@ -169,9 +169,13 @@ async fn requests(
         ..RequestFilter::default()
     };
     let all = app.requests_for(who, filter, now).await?.rows.into_iter();
-    Ok(all
-        .map(|one| found(format!("/requests/{}", one.id), one.plan.summary, one.plan.target.cluster))
-        .collect())
+    Ok(all.map(|one| found(format!("/requests/{}", one.id), title(&one), one.plan.target.cluster)).collect())
+}
+
+/// Marks dry runs, because search results show no state.
+fn title(request: &Request) -> String {
+    let dry_run = if request.ask.dry_run { " (dry run)" } else { "" };
+    format!("{}{dry_run}", draw::title(request))
 }
 
 fn commands(words: &SearchWords) -> Vec<SearchResult> {

@@ -61,8 +61,8 @@ impl ChatPlatform for Discord {
                 sent => sent,
             };
             sent.map_err(|failed| Undelivered {
-                // The last call alone decides whether a message may have been posted. If an earlier
-                // call posted one, the card is already marked `may_be_posted`.
+                // Check only the last call. If an earlier call posted a message, the card is
+                // already marked `may_be_posted`.
                 posted_nothing: failed.left_nothing(),
                 ..undelivered(&failed, delivery.attempts)
             })

@@ -69,7 +69,7 @@ pub fn arrival(
     let actor: Actor = format!("slack:{}:{}", id(team)?, id(user)?).parse().map_err(InvalidPayload::new)?;
     let reply_to = Some(ReplyTarget { user: user.to_string(), url }.encode());
     if key.len() > 300 || key.contains(|c: char| !c.is_ascii_graphic()) {
-        return Err(InvalidPayload::new("an invalid id"));
+        return Err(InvalidPayload::new("the event's id is too long, or is not printable ASCII"));
     }
     Ok(Received::Event(Box::new(Arrival { key, actor, place, event, reply_to })))
 }
@@ -77,5 +77,6 @@ pub fn arrival(
 /// Slack's ids consist of letters and digits.
 fn id(text: &str) -> Result<&str, InvalidPayload> {
     let fits = (1..=64).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_alphanumeric());
-    if fits { Ok(text) } else { Err(InvalidPayload::new("an invalid id")) }
+    let why = "the id of a workspace, channel or user is not 1 to 64 letters and digits";
+    if fits { Ok(text) } else { Err(InvalidPayload::new(why)) }
 }

@@ -98,7 +98,7 @@ async fn needs_page(
         return Ok(None);
     }
     if incident.escalated.is_some() {
-        let why = handling.rests.as_ref().or(handling.note.as_ref());
+        let why = handling.stop_reason.as_ref().or(handling.note.as_ref());
         let why =
             why.map_or("a rule escalated the incident".into(), |why| format!("no automatic fix: {why}"));
         return Ok(Some((why, SignedDuration::ZERO)));

@@ -3,7 +3,7 @@
 
 use super::conversation::{Conclusion, InvestigationResult, ReadResult};
 use crate::app::App;
-use crate::cards::{Card, Table, Tone};
+use crate::cards::{Card, Table, Tone, draw};
 use crate::config::LanguageModel;
 use actions::{secret::hide, shorten::cut};
 use ledger::{IncidentId, ModelUsage};
@@ -20,7 +20,7 @@ pub fn card(app: &App, model: &LanguageModel, incident: IncidentId, found: &Inve
         Conclusion::Unknown(why) => (format!("No answer about incident {id}"), why.clone()),
     };
     let proposal = found.proposal.as_ref().map(|request| {
-        ("Requested change".to_string(), format!("{}, request {}", request.plan.summary, request.id.short()))
+        ("Requested change".to_string(), format!("{}, request {}", draw::title(request), request.id.short()))
     });
     let cost = (found.used.tokens > 0).then(|| ("Cost".to_string(), cost(app, model, &found.used)));
     let row = |(at, result): (usize, &ReadResult)| vec![(at + 1).to_string(), untrusted(&result.line)];

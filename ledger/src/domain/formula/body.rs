@@ -12,6 +12,10 @@ pub fn placeholder(formula: &Formula) -> Value {
     json!({MARK: formula})
 }
 
+pub(crate) fn is_placeholder(value: &Value) -> bool {
+    value.get(MARK).is_some()
+}
+
 pub fn has_placeholder(body: &Value) -> bool {
     match body {
         Value::Object(fields) => fields.contains_key(MARK) || fields.values().any(has_placeholder),

@@ -7,6 +7,7 @@ mod show;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use body::is_placeholder;
 pub use body::{filled, has_placeholder, placeholder, placeholders, readable, with_known};
 
 use crate::ObjectRef;

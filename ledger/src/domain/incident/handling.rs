@@ -17,9 +17,10 @@ pub struct Handling {
     /// Why Petrel is doing nothing at the moment, for people to read.
     pub note: Option<String>,
     /// Why no rule handles this incident any more. For example, an approver denied the request.
-    pub rests: Option<String>,
+    #[serde(rename = "rests")]
+    pub stop_reason: Option<String>,
     /// The action and target of the last step, if that step ended without a request. Readers need
-    /// permission to see this target, because `note` and `rests` can describe it (G13).
+    /// permission to see this target, because `note` and `stop_reason` can describe it (G13).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unplanned: Option<(String, Target)>,
     /// Reasons for which people were notified. Petrel notifies once per reason.

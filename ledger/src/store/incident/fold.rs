@@ -33,8 +33,9 @@ pub struct BatchState {
     pub storms: Vec<String>,
 }
 
+/// A new or changed alert to store.
 #[derive(Clone, Debug, PartialEq)]
-pub struct AlertRow {
+pub struct AlertUpdate {
     pub alert: Alert,
     /// When the alert stops flapping if its state does not change again.
     pub settle_at: Option<Timestamp>,
@@ -44,8 +45,9 @@ pub struct AlertRow {
     pub event: Option<Event>,
 }
 
+/// A new or changed incident to store.
 #[derive(Clone, Debug, PartialEq)]
-pub struct IncidentRow {
+pub struct IncidentUpdate {
     pub incident: Incident,
     /// Stored only for a new incident. An existing incident keeps its handling.
     pub handling: Handling,
@@ -56,8 +58,8 @@ pub struct IncidentRow {
 /// The changes that [`Ledger::fold_events`] stores.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BatchChanges {
-    pub alerts: Vec<AlertRow>,
-    pub incidents: Vec<IncidentRow>,
+    pub alerts: Vec<AlertUpdate>,
+    pub incidents: Vec<IncidentUpdate>,
     pub entries: Vec<HealingEntry>,
 }
 
@@ -66,7 +68,7 @@ impl Ledger {
     /// counts once. Returns `false` if another replica is applying events at the moment.
     pub async fn fold_events(
         &self,
-        fold: &BatchKeys,
+        batch: &BatchKeys,
         now: Timestamp,
         decide: impl FnOnce(BatchState) -> BatchChanges,
     ) -> Result<bool> {
@@ -78,8 +80,8 @@ impl Ledger {
         if !is_mine {
             return Ok(false);
         }
-        let (known, incidents) = self.lock_incidents(&mut tx, fold, now).await?.into_iter().unzip();
-        let state = self.fold_state(&mut tx, fold, incidents, now).await?;
+        let (known, incidents) = self.lock_incidents(&mut tx, batch, now).await?.into_iter().unzip();
+        let state = self.fold_state(&mut tx, batch, incidents, now).await?;
         let events = state.events.clone();
         let folded = decide(state);
         let cards = !folded.incidents.is_empty();
@@ -103,7 +105,7 @@ impl Ledger {
     async fn lock_incidents(
         &self,
         tx: &mut PgConnection,
-        fold: &BatchKeys,
+        batch: &BatchKeys,
         now: Timestamp,
     ) -> Result<Vec<(IncidentColumns, Incident)>> {
         let query = sqlx::query_scalar!(
@@ -111,8 +113,8 @@ impl Ledger {
                where ended_at is null and (place = any ($1) or id = any (array(
                    select incident from trouble where fingerprint = any ($2) or settle_at <= $3)))
                order by id for no key update"#,
-            &fold.groups.iter().map(Group::key).collect::<Vec<_>>(),
-            &fold.fingerprints.iter().map(Fingerprint::to_string).collect::<Vec<_>>(),
+            &batch.groups.iter().map(Group::key).collect::<Vec<_>>(),
+            &batch.fingerprints.iter().map(Fingerprint::to_string).collect::<Vec<_>>(),
             utc(now)
         );
         let rows = query.fetch_all(&mut *tx).await.map_err(sql("lock incidents"))?;
@@ -131,12 +133,12 @@ impl Ledger {
     async fn recently_ended(
         &self,
         tx: &mut PgConnection,
-        fold: &BatchKeys,
+        batch: &BatchKeys,
         open: &[Incident],
         now: Timestamp,
     ) -> Result<Vec<Incident>> {
         let has_none = |group: &&Group| open.iter().all(|incident| incident.group != **group);
-        let places: Vec<String> = fold.groups.iter().filter(has_none).map(Group::key).collect();
+        let places: Vec<String> = batch.groups.iter().filter(has_none).map(Group::key).collect();
         if places.is_empty() {
             return Ok(Vec::new());
         }
@@ -157,11 +159,11 @@ impl Ledger {
     async fn fold_state(
         &self,
         tx: &mut PgConnection,
-        fold: &BatchKeys,
+        batch: &BatchKeys,
         mut incidents: Vec<Incident>,
         now: Timestamp,
     ) -> Result<BatchState> {
-        let ended = self.recently_ended(tx, fold, &incidents, now).await?;
+        let ended = self.recently_ended(tx, batch, &incidents, now).await?;
         incidents.extend(ended);
         let query = sqlx::query!(
             r#"select
@@ -169,8 +171,8 @@ impl Ledger {
                 (select coalesce(json_agg(t), '[]')::text from trouble t
                     where fingerprint = any ($2) or settle_at <= $3) as "alerts!",
                 (select coalesce(json_agg(s), '[]')::text from storm s where rages) as "storms!""#,
-            &fold.events,
-            &fold.fingerprints.iter().map(Fingerprint::to_string).collect::<Vec<_>>(),
+            &batch.events,
+            &batch.fingerprints.iter().map(Fingerprint::to_string).collect::<Vec<_>>(),
             utc(now)
         );
         let row = query.fetch_one(&mut *tx).await.map_err(sql("read alerts"))?;
@@ -213,25 +215,25 @@ async fn write_incidents(
     tx: &mut PgConnection,
     keys: &Keys,
     known: Vec<IncidentColumns>,
-    rows: &[IncidentRow],
+    updates: &[IncidentUpdate],
     now: Timestamp,
 ) -> Result<()> {
-    if rows.is_empty() {
+    if updates.is_empty() {
         return Ok(());
     }
     let mut known: HashMap<Uuid, IncidentColumns> = known.into_iter().map(|row| (row.id, row)).collect();
-    let written = rows.iter().map(|row| match known.remove(&row.incident.id.0) {
+    let written = updates.iter().map(|update| match known.remove(&update.incident.id.0) {
         Some(old) => {
             let handling = old.handling.clone();
-            old.next(document(&row.incident), handling, keys)
+            old.next(document(&update.incident), handling, keys)
         }
         None => IncidentColumns {
-            id: row.incident.id.0,
-            place: row.incident.group.key(),
-            cluster: row.incident.group.cluster().map(String::from),
+            id: update.incident.id.0,
+            place: update.incident.group.key(),
+            cluster: update.incident.group.cluster().map(String::from),
             revision: 0,
-            doc: document(&row.incident),
-            handling: document(&row.handling),
+            doc: document(&update.incident),
+            handling: document(&update.handling),
             ended_at: None,
             signature: String::new(),
         }
@@ -253,7 +255,7 @@ async fn write_incidents(
         &written.iter().map(|row| row.handling.clone()).collect::<Vec<_>>(),
         &written.iter().map(|row| row.revision).collect::<Vec<_>>(),
         &written.iter().map(|row| row.signature.clone()).collect::<Vec<_>>(),
-        rows.iter().map(|row| row.incident.ended_at().map(utc)).collect::<Vec<_>>() as _,
+        updates.iter().map(|update| update.incident.ended_at().map(utc)).collect::<Vec<_>>() as _,
         utc(now)
     );
     query.execute(&mut *tx).await.map_err(sql("write incidents"))?;
@@ -264,9 +266,9 @@ async fn write_incidents(
         &ids
     );
     query.execute(&mut *tx).await.map_err(sql("redraw incidents"))?;
-    let shown = rows.iter().flat_map(|row| {
+    let shown = updates.iter().flat_map(|update| {
         let card = CardId::new();
-        row.shown.iter().map(move |place| (card.0, (row.incident.id.0, place.0.clone())))
+        update.shown.iter().map(move |place| (card.0, (update.incident.id.0, place.0.clone())))
     });
     let (cards, (ids, places)): (Vec<Uuid>, (Vec<Uuid>, Vec<String>)) = shown.unzip();
     let query = sqlx::query!(
@@ -282,15 +284,20 @@ async fn write_incidents(
     query.execute(tx).await.map(drop).map_err(sql("show incidents"))
 }
 
-async fn write_alerts(tx: &mut PgConnection, keys: &Keys, rows: &[AlertRow], now: Timestamp) -> Result<()> {
-    if rows.is_empty() {
+async fn write_alerts(
+    tx: &mut PgConnection,
+    keys: &Keys,
+    updates: &[AlertUpdate],
+    now: Timestamp,
+) -> Result<()> {
+    if updates.is_empty() {
         return Ok(());
     }
-    let alerts: Vec<&Alert> = rows.iter().map(|row| &row.alert).collect();
+    let alerts: Vec<&Alert> = updates.iter().map(|update| &update.alert).collect();
     let fingerprints: Vec<String> = alerts.iter().map(|alert| alert.fingerprint.to_string()).collect();
     let docs: Vec<String> = alerts.iter().map(document).collect();
     // For an alert without a new event, the JSON text of the event is `null`.
-    let events: Vec<String> = rows.iter().map(|row| document(&row.event)).collect();
+    let events: Vec<String> = updates.iter().map(|update| document(&update.event)).collect();
     let signatures = alerts.iter().zip(&fingerprints).zip(&docs).map(|((alert, fingerprint), doc)| {
         let incident = alert.incident.map(|id| id.0);
         keys.sign("trouble", &signed::alert(fingerprint, incident, alert.is_active(), doc))
@@ -318,8 +325,8 @@ async fn write_alerts(tx: &mut PgConnection, keys: &Keys, rows: &[AlertRow], now
         &alerts.iter().map(|alert| alert.name.clone()).collect::<Vec<_>>(),
         alerts.iter().map(|alert| alert.incident.map(|id| id.0)).collect::<Vec<_>>() as _,
         &alerts.iter().map(|alert| alert.is_active()).collect::<Vec<_>>(),
-        rows.iter().map(|row| row.settle_at.map(utc)).collect::<Vec<_>>() as _,
-        rows.iter().map(|row| row.began_at.map(utc)).collect::<Vec<_>>() as _,
+        updates.iter().map(|update| update.settle_at.map(utc)).collect::<Vec<_>>() as _,
+        updates.iter().map(|update| update.began_at.map(utc)).collect::<Vec<_>>() as _,
         &docs,
         &signatures.collect::<Vec<_>>(),
         &events,

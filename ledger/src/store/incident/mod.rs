@@ -22,7 +22,7 @@ mod write;
 pub use change::{HealingState, Since};
 pub use claim::Wakeups;
 pub use figures::{Helped, RuleFigures};
-pub use fold::{AlertRow, BatchChanges, BatchKeys, BatchState, IncidentRow};
+pub use fold::{AlertUpdate, BatchChanges, BatchKeys, BatchState, IncidentUpdate};
 pub use read::IncidentFilter;
 pub use storm::{StormChange, StormState};
 pub use write::HealingChange;

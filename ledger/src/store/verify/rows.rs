@@ -133,7 +133,7 @@ impl Ledger {
         while let Some(row) = requests.try_next().await.map_err(sql(COMPARE))? {
             let id = RequestId(row.id);
             let mut fault = |what: String| found.add(Fault::Unexplained { request: id, what });
-            let Some(request) = self.request(&row.request) else {
+            let Some(request) = self.parse_signed_request(&row.request) else {
                 if !self.is_newer(&row.request) {
                     fault("Petrel did not sign it".into());
                 }
@@ -143,7 +143,8 @@ impl Ledger {
             if !entries.iter().any(|entry| entry.kind == "request.submitted") {
                 fault("the audit log does not say who requested it".into());
             }
-            let (votes, answers) = (self.votes(id, &row.votes), self.signed_answers(id, &row.answers));
+            let (votes, answers) =
+                (self.parse_signed_votes(id, &row.votes), self.signed_answers(id, &row.answers));
             let unsigned = row.vote_count + row.answer_count - (votes.len() + answers.len()) as i64;
             if unsigned > 0 {
                 fault(format!("{unsigned} of its votes and answers are not signed by Petrel"));
@@ -165,7 +166,8 @@ impl Ledger {
         find_deleted_requests(&mut conn, found).await
     }
 
-    /// Checks the approvals and the verifications of the runs of a request.
+    /// Calls `fault` for each run of the current plan that has no valid approval, and for each run
+    /// whose verification has a wrong signature.
     fn check_runs(
         &self,
         request: &Request,

@@ -23,7 +23,7 @@ Two weeks of metrics are ready. Type as ann
   forecast deploy/checkout -n shop -c prod-eu
   nodes forecast -c prod-eu
   objectives                                                                 (the error budgets of the shop)
-  hpa propose deploy/checkout -n shop -c prod-eu --why \"the sale\"            (bob or cat approves)
+  hpa propose deploy/checkout -n shop -c prod-eu --why \"automatic scaling\"   (bob or cat approves)
   kafka scale-out events --add 2 -n kafka -c staging                         (asks before data moves)
 ";
 
@@ -113,7 +113,7 @@ impl Files {
             "\nA browser keeps one sign-in, so open bob's link in a private window.\n\
              The links open the room #ops. Type there as ann\n  \
              top pods -n shop -c prod-eu\n  \
-             scale deploy/checkout 5 -n shop -c prod-eu --why \"sale tonight\"            (bob or cat approves)\n  \
+             scale deploy/checkout 5 -n shop -c prod-eu --why \"a load test\"             (bob or cat approves)\n  \
              set-image deploy/cart cart=shop/cart:nope -n shop -c staging --why \"a typo\"  (Petrel undoes it)\n  \
              drill crash-loop deploy/cart -n shop -c staging --why \"a test\"            (after that undo; Petrel repairs it)\n\
              \nIn half a minute, a release in prod-eu starts to crash. Stay in #ops, and repair it with one click.\n\

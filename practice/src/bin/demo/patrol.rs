@@ -21,6 +21,8 @@ async fn follow(files: &Files, petrel: SocketAddr, production: &Practice) -> any
     let log = File::create(folder.join("log")).context("cannot create the agent's log")?;
     let _agent = Command::new(std::env::current_exe()?.with_file_name("petrel"))
         .args(["patrol", "--url", &format!("http://{petrel}/hook/patrol/nodes")])
+        // One agent reads the logs of all nodes, so it must not report a node.
+        .args(["--node", ""])
         .args(["--token-file".as_ref(), files.hook_token().as_os_str()])
         .args(["--containers".as_ref(), folder.join("pods").as_os_str()])
         .args(["--state".as_ref(), folder.join("state").as_os_str()])

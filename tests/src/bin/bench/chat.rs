@@ -144,7 +144,7 @@ async fn clicks() -> Result<()> {
         let card = in_slack.card_soon(&id).await;
         in_discord.card_soon(&id).await;
         // Wait for the minimum interval between card updates, so that the measurement excludes it.
-        tokio::time::sleep(ledger::CARD_RESTS).await;
+        tokio::time::sleep(ledger::CARD_EDIT_DELAY).await;
         let clicked = Instant::now();
         let button = if n % 2 == 0 { "approve" } else { "withdraw" };
         let who = if n % 2 == 0 { "bob" } else { "ann" };

@@ -5,7 +5,9 @@ use super::{
     parts::{block, cluster_badge, code, local, time, tone},
     prose::{prose, without_code},
 };
-use crate::cards::{Button, ButtonAction, Card, PAST, StepLine, Table, draw::time_at, quoted, visible};
+use crate::cards::{
+    Button, ButtonAction, Card, GuardedField, StepLine, Table, draw::time_at, quoted, visible,
+};
 use ledger::RequestId;
 use maud::{Markup, html};
 use uuid::Uuid;
@@ -104,11 +106,12 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
         _ => all.len(),
     };
     let (first, more) = all.split_at(shown);
-    // If the attached incident is collapsed, repeat its field "Changed shortly before" at the top.
-    // Approvers need to see these changes, which are the likely cause.
-    let folded = card.incident.iter().filter(|_| is_short).flat_map(|incident| &incident.fields);
-    let causes = folded.filter(|(label, _)| label == PAST[0]);
-    let first: Vec<_> = causes.chain(first).cloned().collect();
+    // If the attached incident is collapsed, repeat its title and its field "Changed shortly
+    // before" at the top. Approvers need to know the problem and its likely cause first.
+    let folded = card.incident.as_deref().filter(|_| is_short);
+    let problem = folded.map(|incident| ("Problem".to_string(), quoted(&incident.title)));
+    let cause = folded.and_then(|incident| incident.field(GuardedField::ChangedBefore));
+    let first: Vec<_> = problem.iter().chain(cause).chain(first).cloned().collect();
     // Omit the footer on an incident's page. The footer points to the command `incident`, whose
     // answer the page already shows.
     let footer = card.footer.as_deref().filter(|_| clicks.from != "incident");
@@ -357,7 +360,7 @@ fn button(button: &Button, card: &Card, clicks: &Clicks, notice: Option<&Card>) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cards::{Code, LOG_OF, Picture, Tone};
+    use crate::cards::{Code, Picture, Tone};
 
     #[test]
     fn titles_fields_cells_and_steps_contain_no_code() {
@@ -379,7 +382,7 @@ mod tests {
     #[test]
     fn the_name_of_the_pod_is_directly_above_its_log() {
         let incident = Card {
-            fields: [LOG_OF, "Error budget"].map(|label| (label.to_string(), "x".to_string())).to_vec(),
+            fields: ["Log of", "Error budget"].map(|label| (label.to_string(), "x".to_string())).to_vec(),
             picture: Some(Picture { id: ledger::PictureId::new(), alt: String::new() }),
             code: Some(Code { language: "text".into(), text: "a line".into() }),
             status: Some("Open".into()),
@@ -389,7 +392,7 @@ mod tests {
             let clicks = Clicks { csrf: String::new(), room: String::new(), from };
             let drawn = card(&incident, &clicks, None).into_string();
             assert!(drawn.contains("<dt>Log of</dt><dd>x</dd></div></dl><pre"), "{drawn}");
-            assert_eq!(drawn.matches(LOG_OF).count(), 1, "{drawn}");
+            assert_eq!(drawn.matches("Log of").count(), 1, "{drawn}");
         }
     }
 
@@ -411,8 +414,8 @@ mod tests {
     }
 
     #[test]
-    fn the_cause_of_an_incident_comes_before_the_buttons_of_its_fix() {
-        let fields = vec![(PAST[0].to_string(), "a new image".to_string())];
+    fn the_problem_and_its_cause_come_before_the_buttons_of_the_fix() {
+        let fields = vec![("Changed shortly before".to_string(), "a new image".to_string())];
         let fix = Card {
             incident: Some(Box::new(Card { fields, ..Card::titled(Tone::Bad, "Sick") })),
             status: Some("Needs 1 approval".into()),
@@ -421,7 +424,9 @@ mod tests {
         };
         let clicks = Clicks { csrf: String::new(), room: String::new(), from: "room" };
         let drawn = card(&fix, &clicks, None).into_string();
-        assert!(drawn.find("a new image").unwrap() < drawn.find("actions for").unwrap(), "{drawn}");
+        let place = |text: &str| drawn.find(text).unwrap();
+        assert!(place("<dt>Problem</dt><dd>Sick</dd>") < place("a new image"), "{drawn}");
+        assert!(place("a new image") < place("actions for"), "{drawn}");
     }
 
     #[test]

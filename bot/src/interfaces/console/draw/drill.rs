@@ -5,14 +5,13 @@ use super::{
     parts::{state_pill, time},
 };
 use crate::{
-    cards::{draw::upper, visible},
+    cards::{ListedRequest, draw::upper, visible},
     interfaces::console::viewer::Viewer,
     workers::drill::{DrillOutcome, DrillReport},
 };
-use ledger::Request;
 use maud::{Markup, PreEscaped, html};
 
-pub fn list(viewer: &Viewer, all: &[(Request, Option<DrillReport>)]) -> Markup {
+pub fn list(viewer: &Viewer, all: &[(ListedRequest, Option<DrillReport>)]) -> Markup {
     page(
         "Drills",
         Here::Drills,
@@ -33,7 +32,8 @@ pub fn list(viewer: &Viewer, all: &[(Request, Option<DrillReport>)]) -> Markup {
     )
 }
 
-fn row(request: &Request, report: Option<&DrillReport>) -> Markup {
+fn row(listed: &ListedRequest, report: Option<&DrillReport>) -> Markup {
+    let request = &listed.request;
     let name = format!("{} {}", text(&request.plan.parameters["fault"]), request.plan.target);
     html! {
         tr {
@@ -48,7 +48,7 @@ fn row(request: &Request, report: Option<&DrillReport>) -> Markup {
                 None => {
                     td { a href={ "/requests/" (request.id) } { (visible::line(&name)) } }
                     td { (time(request.created_at)) }
-                    td { (state_pill(request)) }
+                    td { (state_pill(listed)) }
                     @for _ in 0..4 { td { "–" } }
                 }
             }

@@ -9,6 +9,7 @@ pub fn sentence(entry: &Entry, title: Option<&str>) -> Option<String> {
     let (who, step) = (who(entry), step(entry));
     let request = title.map_or_else(|| "the request".to_string(), |title| format!("“{title}”"));
     Some(match entry.kind.as_str() {
+        "request.submitted" if entry.body["dry_run"] == true => format!("{who} did a dry run of {request}."),
         "request.submitted" => format!("{who} submitted {request}."),
         "request.cancelled" => format!("{who} cancelled {request}."),
         "request.expired" => format!("Petrel marked {request} as expired."),
@@ -90,6 +91,8 @@ mod tests {
     fn a_sentence_says_who_did_what() {
         let vote = entry("vote.approved", "slack:T1:U2", json!({"person": "bob"}));
         assert_eq!(sentence(&vote, Some("Restart web")).unwrap(), "bob approved “Restart web”.");
+        let dry_run = entry("request.submitted", "console:ann", json!({"dry_run": true}));
+        assert_eq!(sentence(&dry_run, Some("Restart web")).unwrap(), "ann did a dry run of “Restart web”.");
         let step = entry("step.failed", "runner:a", json!({"phase": ledger::Phase::Act, "index": 0}));
         assert_eq!(sentence(&step, None).unwrap(), "Step 1 of the request failed.");
         let sign_in = entry("sign_in.accepted", "console:ann", json!(1));

@@ -3,13 +3,13 @@
 use super::layout::{Here, page};
 use super::parts::{cluster_badge, health_pill};
 use super::{incident, request};
-use crate::cards::visible;
+use crate::cards::{ListedRequest, visible};
 use crate::interfaces::console::address;
 use crate::interfaces::console::viewer::Viewer;
 use crate::snapshots::RunsOut;
 use actions::cluster::Health;
 use heal::incident::{Handling, Incident, Silence};
-use ledger::{Request, RequestId};
+use ledger::RequestId;
 use maud::{Markup, html};
 
 pub struct HomePage<'a> {
@@ -17,10 +17,12 @@ pub struct HomePage<'a> {
     pub incidents: &'a [(Incident, Handling)],
     pub silences: &'a [Silence],
     /// Requests that wait for an approval by anybody.
-    pub waiting: &'a [Request],
+    pub waiting: &'a [ListedRequest],
     /// Started requests that wait for an answer by anybody.
-    pub asking: &'a [Request],
-    pub changes: &'a [Request],
+    pub asking: &'a [ListedRequest],
+    /// Approved requests that have not started yet.
+    pub approved: &'a [ListedRequest],
+    pub changes: &'a [ListedRequest],
     /// All clusters. `None` stands for a cluster that has not responded yet.
     pub clusters: &'a [(String, Option<Health>)],
     pub capacity: &'a [RunsOutIn],
@@ -42,7 +44,7 @@ impl HomePage<'_> {
             html! {
                 h1.hush { "Home" }
                 div.columns id="live" data-refresh="5" {
-                    div { (self.open_incidents()) (self.asking()) (self.waiting()) (self.changes()) }
+                    div { (self.open_incidents()) (self.asking()) (self.waiting()) (self.approved()) (self.changes()) }
                     div { (self.clusters()) (capacity(self.capacity)) }
                 }
             },
@@ -50,7 +52,7 @@ impl HomePage<'_> {
     }
 
     fn open_incidents(&self) -> Markup {
-        let awaiting: Vec<RequestId> = self.waiting.iter().map(|request| request.id).collect();
+        let awaiting: Vec<RequestId> = self.waiting.iter().map(|one| one.request.id).collect();
         let is_production = |one: &Incident| (self.is_production)(one.group.cluster().unwrap_or_default());
         html! {
             section aria-labelledby="incidents" {
@@ -86,6 +88,17 @@ impl HomePage<'_> {
         }
     }
 
+    fn approved(&self) -> Markup {
+        html! {
+            @if !self.approved.is_empty() {
+                section aria-labelledby="approved" {
+                    h2 id="approved" { a href="/requests?state=approved" { "Not started yet" } }
+                    (self.requests(self.approved))
+                }
+            }
+        }
+    }
+
     fn changes(&self) -> Markup {
         html! {
             section aria-labelledby="changes" {
@@ -96,9 +109,9 @@ impl HomePage<'_> {
         }
     }
 
-    fn requests(&self, all: &[Request]) -> Markup {
+    fn requests(&self, all: &[ListedRequest]) -> Markup {
         html! {
-            ol.requests { @for one in all { (request::row(one, (self.is_production)(&one.plan.target.cluster))) } }
+            ol.requests { @for one in all { (request::row(one, (self.is_production)(&one.request.plan.target.cluster))) } }
         }
     }
 

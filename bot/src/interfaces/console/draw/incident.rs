@@ -4,11 +4,11 @@ use super::{
     parts::{cluster_badge, state_pill, time, tone},
     prose::prose,
 };
-use crate::cards::{draw, visible};
+use crate::cards::{ListedRequest, draw, visible};
 use crate::timeline::TimelineLine;
 use heal::{
     event::Event,
-    incident::{Alert, Handling, HealingResult, Incident, Silence},
+    incident::{Alert, Handling, Incident, Silence},
     react::people::silence_of,
 };
 use jiff::Timestamp;
@@ -78,7 +78,7 @@ pub fn incident(
                                 strong { (visible::line(&draw::title(request))) }
                                 code { (visible::line(&request.ask.line)) }
                             }
-                            div.where { (state_pill(request)) }
+                            div.where { (state_pill(&ListedRequest::of(view, Timestamp::now()))) }
                             @if let Some(note) = &request.note { p.small.note { (prose(note)) } }
                         }
                     }
@@ -114,9 +114,6 @@ fn timeline(
     changes: &[TimelineLine],
     asked: &[RequestView],
 ) -> Vec<IncidentTimelineLine> {
-    let needs_approval = |id: RequestId| {
-        asked.iter().any(|view| view.request.id == id && view.request.state == RequestState::Awaiting)
-    };
     let times = &incident.times;
     let mut all = Vec::new();
     let mut add = |at: Option<Timestamp>, tone, text: String| {
@@ -129,17 +126,12 @@ fn timeline(
     add(Some(times.began), "bad", "Problem began".into());
     add(Some(times.detected), "bad", "Detected".into());
     for healing in &incident.healings {
-        let (tone, result) = match healing.result {
-            None if needs_approval(healing.request) => ("waiting", "needs approval"),
-            None => ("working", "in progress"),
-            Some(HealingResult::Effective) => ("good", "helped"),
-            Some(HealingResult::Ineffective) => ("bad", "did not help"),
-            Some(HealingResult::NotDone) if healing.is_partial => ("neutral", "stopped before its last step"),
-            Some(HealingResult::NotDone) => ("neutral", "nothing was changed"),
-        };
-        add(Some(healing.asked), tone, format!("Rule “{}” requested a fix ({result})", healing.rule));
+        let view = asked.iter().find(|view| view.request.id == healing.request);
+        let (colour, result) = draw::fix_result(healing, handling, view.map(|view| view.request.state));
+        add(Some(healing.asked), tone(colour), format!("Rule “{}” requested a fix ({result})", healing.rule));
     }
-    for RequestView { request, votes, run, .. } in asked {
+    for view in asked {
+        let RequestView { request, votes, run, .. } = view;
         let title = draw::title(request);
         if incident.healings.iter().all(|healing| healing.request != request.id) {
             add(Some(request.created_at), "waiting", format!("{} requested: {title}", request.ask.person));
@@ -151,17 +143,13 @@ fn timeline(
             add(Some(vote.at), tone, format!("{} {verdict}: {title}{reason}", vote.person));
         }
         add(run.as_ref().and_then(|run| run.started_at), "working", format!("Started: {title}"));
-        let (tone, end) = match request.state {
-            RequestState::Succeeded => ("good", "Succeeded"),
-            RequestState::Failed => ("bad", "Failed"),
-            RequestState::RolledBack => ("bad", "Undone"),
-            RequestState::Unknown if draw::is_not_undone(request) => ("bad", "Not undone"),
-            RequestState::Unknown => ("bad", "Result unknown"),
-            RequestState::Expired => ("neutral", "Expired"),
-            RequestState::Cancelled => ("neutral", "Cancelled"),
+        let tone = match request.state {
+            RequestState::Succeeded => "good",
+            RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => "bad",
+            RequestState::Expired | RequestState::Cancelled => "neutral",
             _ => continue,
         };
-        add(Some(request.updated_at), tone, format!("{end}: {title}"));
+        add(Some(request.updated_at), tone, format!("{}: {title}", draw::status(view, request.updated_at)));
     }
     for (at, text) in &handling.interventions {
         add(Some(*at), "neutral", text.clone());

@@ -21,4 +21,4 @@ pub mod stranger;
 pub mod timeline;
 
 pub use card::table;
-pub use parts::{cluster_badge, health_pill, health_tone, state_words};
+pub use parts::{cluster_badge, health_pill, health_tone};

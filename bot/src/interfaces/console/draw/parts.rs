@@ -1,23 +1,14 @@
 //! HTML elements that several pages share.
 
-use crate::cards::{Tone, draw, visible};
+use crate::cards::{ListedRequest, Tone, visible};
 use actions::cluster::Health;
 use jiff::Timestamp;
-use ledger::{Request, RequestState};
 use maud::{Markup, html};
 
 /// Draws a time in UTC. The script converts it to the reader's time zone.
 pub fn time(at: Timestamp) -> Markup {
     let exact = at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
     html! { time datetime=(exact) title=(exact) { (at.strftime("%-d %b %H:%M UTC").to_string()) } }
-}
-
-pub fn state_words(state: RequestState) -> String {
-    match state {
-        RequestState::Planned => "Dry run".into(),
-        RequestState::Awaiting => "Needs approval".into(),
-        state => draw::upper(state.word()),
-    }
 }
 
 /// Returns the CSS class for the colour of a card.
@@ -32,8 +23,8 @@ pub fn tone(tone: Tone) -> &'static str {
     }
 }
 
-pub fn state_pill(request: &Request) -> Markup {
-    html! { span class={ "pill tone-" (tone(draw::request_tone(request))) } { (state_words(request.state)) } }
+pub fn state_pill(listed: &ListedRequest) -> Markup {
+    html! { span class={ "pill tone-" (tone(listed.tone)) } { (listed.status) } }
 }
 
 /// Draws a cluster's name, with a mark for production clusters.

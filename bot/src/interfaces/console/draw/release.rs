@@ -15,7 +15,7 @@ use maud::{Markup, html};
 use std::collections::BTreeMap;
 
 /// A release in one cluster.
-pub struct Installed<'a> {
+pub struct ReleaseInCluster<'a> {
     pub cluster: &'a Cluster,
     pub newest: &'a Revision,
     pub workloads: Vec<&'a KnownObject>,
@@ -29,8 +29,13 @@ pub struct Forms {
 }
 
 /// Draws the list. Each release is one entry with all its clusters.
-pub fn list(viewer: &Viewer, found: Vec<Installed<'_>>, troubles: &[String], can_install: bool) -> Markup {
-    let mut all: BTreeMap<(&str, &str), Vec<&Installed<'_>>> = BTreeMap::new();
+pub fn list(
+    viewer: &Viewer,
+    found: Vec<ReleaseInCluster<'_>>,
+    troubles: &[String],
+    can_install: bool,
+) -> Markup {
+    let mut all: BTreeMap<(&str, &str), Vec<&ReleaseInCluster<'_>>> = BTreeMap::new();
     for one in &found {
         let name = (one.newest.release.as_str(), one.newest.namespace.as_str());
         all.entry(name).or_default().push(one);
@@ -56,7 +61,7 @@ pub fn list(viewer: &Viewer, found: Vec<Installed<'_>>, troubles: &[String], can
     )
 }
 
-fn installed(one: &Installed<'_>) -> Markup {
+fn installed(one: &ReleaseInCluster<'_>) -> Markup {
     let chart = one.workloads.iter().find_map(|workload| workload.labels.get("helm.sh/chart"));
     let is_ready = |one: &&&KnownObject| one.details.ready >= one.details.desired;
     let (all, ready) = (one.workloads.len(), one.workloads.iter().filter(is_ready).count());

@@ -3,13 +3,13 @@
 use super::{
     card::{Clicks, card},
     entry::sentence,
-    parts::{cluster_badge, code, state_pill, state_words, time, tone},
+    parts::{cluster_badge, code, state_pill, time, tone},
     prose::prose,
 };
 use crate::{
     cards::{
-        Card,
-        draw::{self, span},
+        Card, ListedRequest,
+        draw::{self, span, state_words},
         visible,
     },
     config::Telemetry,
@@ -24,16 +24,18 @@ use ledger::{
 };
 use maud::{Markup, html};
 
-pub fn row(request: &Request, production: bool) -> Markup {
+pub fn row(listed: &ListedRequest, production: bool) -> Markup {
+    let request = &listed.request;
     html! {
         li.request data-request=(request.id) data-state=(request.state.as_str()) {
             a.main href={ "/requests/" (request.id) } {
                 strong { (visible::line(&draw::title(request))) }
                 code { (visible::line(&request.ask.line)) }
             }
-            div.where { (state_pill(request)) (cluster_badge(&request.plan.target.cluster, production)) }
+            div.where { (state_pill(listed)) (cluster_badge(&request.plan.target.cluster, production)) }
             p.small {
                 "requested by " (visible::line(&request.ask.person.0)) " · " (time(request.created_at)) " · " code.id data-copy { (request.id.short()) }
+                @if let Some(at) = listed.starts() { " · starts " (time(at)) }
             }
             @if let Some(note) = &request.note { p.small.note { (prose(note)) } }
         }
@@ -140,10 +142,11 @@ struct RequestTimelineLine {
 
 fn timeline(view: &RequestView) -> Vec<RequestTimelineLine> {
     let request = &view.request;
+    let did = if request.ask.dry_run { "did a dry run of" } else { "requested" };
     let mut all = vec![RequestTimelineLine {
         at: request.created_at,
         tone: "neutral",
-        text: format!("{} requested this change", request.ask.person),
+        text: format!("{} {did} this change", request.ask.person),
         more: request.ask.why.as_deref().map(visible::without_markup),
     }];
     if request.revision > 1 {
@@ -189,7 +192,7 @@ fn timeline(view: &RequestView) -> Vec<RequestTimelineLine> {
     }
     all.sort_by_key(|line| line.at);
     if request.state.is_final() {
-        let (tone, text) = (tone(draw::request_tone(request)), state_words(request.state));
+        let (tone, text) = (tone(draw::request_tone(request)), draw::status(view, request.updated_at));
         all.push(RequestTimelineLine { at: request.updated_at, tone, text, more: request.note.clone() });
     } else if let Some(by) = &request.cancel {
         let text = format!("{}. The run stops at the next safe point.", draw::cancelled_by(request, by));

@@ -14,7 +14,7 @@ use super::viewer::Viewer;
 use crate::{
     app::App,
     cards::{
-        draw::{badge, requester},
+        draw::{badge, requester, title},
         visible,
     },
     commands::{
@@ -30,7 +30,7 @@ use axum::http::header::HOST;
 use axum::response::Redirect;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::Timestamp;
-use ledger::{Asks, Decision, Passkey, RequestId, RequestView, RunChoice, RunQuestion, Verdict};
+use ledger::{Decision, Passkey, QuestionKind, RequestId, RequestView, RunChoice, RunQuestion, Verdict};
 use maud::{Markup, html};
 use proof::PasskeyStatement;
 use reqwest::Url;
@@ -198,11 +198,11 @@ pub(super) async fn question(
         @if types {
             label { span { "Type " strong { (plan.target.cluster) } " to confirm" } input name="typed" required autocapitalize="none"; }
         }
-        @if let Some(RunQuestion { step, asks: Asks::Failure { why }, .. }) = asked {
+        @if let Some(RunQuestion { step, asks: QuestionKind::Failure { why }, .. }) = asked {
             p { "Step " (step + 1) " failed: " (visible::line(why)) }
             label { span { "Reason for skipping this step" } input name="reason" required; }
             button.button.primary { "Skip with your passkey" }
-        } @else if let Some(RunQuestion { asks: Asks::Approval { show, .. }, .. }) = asked {
+        } @else if let Some(RunQuestion { asks: QuestionKind::Approval { show, .. }, .. }) = asked {
             @if !show.is_null() { pre.code tabindex="0" { (visible::block(&crate::cards::draw::plain_value(show))) } }
             button.button.primary { "Approve the next steps with your passkey" }
         } @else {
@@ -213,7 +213,7 @@ pub(super) async fn question(
         "Approve",
         html! {
             (icon::petrel())
-            h1 { (visible::line(&plan.summary)) }
+            h1 { (visible::line(&title(request))) }
             p { (cluster_badge(&badge.name, badge.production)) " requested by " (visible::line(&requester(request))) }
             p { "Impact: " (plan.blast.words()) ", " (plan.risk) " risk" }
             @for note in &plan.blast.notes { p.warning { strong { "Warning: " (visible::line(note)) } } }

@@ -14,7 +14,7 @@ pub fn form(asked: &ConfirmationForm) -> SlackView {
     let verb = asked.action.verb();
     // No button asks for both a reason and a cluster's name.
     let (label, hint, most) = match asked.action.wants_reason() {
-        true => ("Reason", "Everybody who can see the request can read it.", REASON),
+        true => ("Reason", "Everybody who can see the request can read this text.", REASON),
         false => {
             let hint = "Type the name as the card shows it, so that nobody changes production by accident.";
             ("The cluster's name", hint, NAME)

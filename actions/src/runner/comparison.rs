@@ -1,0 +1,272 @@
+//! Compares an object with the state in which this run left it, to detect changes by others (G7).
+
+use super::attempt::{Attempt, ObjectState};
+use super::condition::{self, ConditionState, LastWrites};
+use super::effect::{self, Intent, StepOutcome};
+use super::lease::Result;
+use super::step::UNSCALED;
+use super::written::WrittenValues;
+use crate::gitops;
+use crate::objects::WORKLOADS;
+use jiff::Timestamp;
+use ledger::{Condition, ObjectRef, Phase, Step, StepRecord, StepState};
+use serde_json::{Value, json};
+
+/// Whether an undo step may restore its object.
+pub(super) enum RestoreCheck {
+    /// The object is as this run's last step left it, so the undo step may run.
+    AsLeftByRun(Value),
+    Missing,
+    /// Somebody else has already done what the undo step does.
+    Restored,
+    NotChangedByRun,
+    /// The object must not be restored, for this reason.
+    Changed(String),
+    /// The change remains, and Petrel cannot undo it, for this reason.
+    Stuck(String),
+    /// It is unknown whether this run's last step has changed the object.
+    Unclear(String),
+}
+
+/// How an object compares with this run's last change of it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ObjectComparison {
+    AsLeftByRun,
+    ChangedByOthers,
+    NotChangedByRun,
+}
+
+impl Attempt<'_> {
+    /// Reads the object of an undo step, and checks whether the step may restore it.
+    pub async fn check_restorable(&self, undo: &Step) -> Result<RestoreCheck> {
+        let Some(object) = undo.object() else { return Ok(RestoreCheck::Missing) };
+        let name = object_name(undo);
+        let has_unknown_step = self.changes_of(object).any(|record| record.state == StepState::Unknown);
+        let seen = match self.read(undo).await? {
+            ObjectState::Object(seen) => seen,
+            ObjectState::Missing => return Ok(RestoreCheck::Missing),
+            ObjectState::Unreadable(why) if has_unknown_step => return Ok(RestoreCheck::Unclear(why)),
+            ObjectState::Unreadable(why) => {
+                return Ok(RestoreCheck::Stuck(format!("{name} cannot be read ({why})")));
+            }
+        };
+        if let Some(fault) = self.plan().fault() {
+            return Ok(check_drill(fault, seen));
+        }
+        // Somebody has uncordoned the node, which is also a way to stop a drain.
+        if matches!(undo, Step::Patch { body, .. } if *body == json!({"spec": {"unschedulable": null}}))
+            && seen["spec"]["unschedulable"] != true
+        {
+            return Ok(RestoreCheck::Restored);
+        }
+        if self.is_temporary()
+            && let Some(check) = self.check_temporary_change(undo, object, &seen)
+        {
+            return Ok(check);
+        }
+        Ok(match self.compare_with_run(undo, object, &seen) {
+            ObjectComparison::AsLeftByRun => RestoreCheck::AsLeftByRun(seen),
+            ObjectComparison::ChangedByOthers => changed_by_others(&name),
+            ObjectComparison::NotChangedByRun => RestoreCheck::NotChangedByRun,
+        })
+    }
+
+    /// Compares only the values that Petrel wrote. A temporary change can last for hours, so others
+    /// may have changed other fields. Returns `None` if these values do not decide the check.
+    fn check_temporary_change(&self, undo: &Step, object: &ObjectRef, seen: &Value) -> Option<RestoreCheck> {
+        let name = object_name(undo);
+        let change = self.changes_of(object).next()?;
+        let is_same_object = object.uid.as_deref().is_none_or(|uid| effect::uid(seen) == Some(uid));
+        let ours = self.written_values(change, seen);
+        if ours.as_ref().is_some_and(WrittenValues::are_all_same) {
+            return Some(if is_same_object {
+                RestoreCheck::AsLeftByRun(seen.clone())
+            } else {
+                RestoreCheck::Stuck(format!("somebody has created {name} again, with the temporary values"))
+            });
+        }
+        let old = WrittenValues::of(undo, seen);
+        if old.as_ref().is_some_and(WrittenValues::are_all_same) {
+            // If the object was deleted, a new one of the same name does not have the change.
+            return Some(if is_same_object { RestoreCheck::NotChangedByRun } else { RestoreCheck::Missing });
+        }
+        // An unchanged object can always be restored. A generation does not cover the metadata.
+        if self.compare_with_run(undo, object, seen) == ObjectComparison::AsLeftByRun
+            && !ours.as_ref().is_some_and(WrittenValues::differ_in_metadata)
+        {
+            return Some(RestoreCheck::AsLeftByRun(seen.clone()));
+        }
+        if StepOutcome::of(change).is_none_or(|outcome| outcome.mutated.is_none()) {
+            return Some(RestoreCheck::Stuck(format!(
+                "{name} has changed in the meantime, and may still have the temporary values"
+            )));
+        }
+        let ours = ours?;
+        if ours.remain_in_part(&old?) {
+            return Some(RestoreCheck::Stuck(format!(
+                "somebody has changed some of the temporary values of {name}, and the others remain. Restore only those"
+            )));
+        }
+        ours.differ_in_metadata().then(|| changed_by_others(&name))
+    }
+
+    /// Compares an object with the values that the API server stored for a step of this run.
+    fn written_values(&self, record: &StepRecord, seen: &Value) -> Option<WrittenValues> {
+        let values = WrittenValues::of(self.step_of(record), seen)?;
+        let mutated = StepOutcome::of(record).and_then(|outcome| outcome.mutated).unwrap_or_default();
+        let key = effect::step_key(self.request(), record.phase, record.index);
+        Some(values.with_mutated(self.runner.ledger.keys(), &key, &mutated))
+    }
+
+    /// Returns true if the object has all values that the API server stored for a step of this run.
+    fn has_written_values(&self, record: &StepRecord, seen: &Value) -> bool {
+        self.written_values(record, seen).is_some_and(|values| values.are_all_same())
+    }
+
+    /// Compares an object with this run's last change of the part that `step` writes.
+    fn compare_with_run(&self, step: &Step, object: &ObjectRef, seen: &Value) -> ObjectComparison {
+        let is_unchanged = if is_subresource(step) {
+            let mut changes = self.changes_of(object);
+            let Some(change) = changes.find(|record| is_subresource(self.step_of(record))) else {
+                return ObjectComparison::NotChangedByRun;
+            };
+            self.has_written_values(change, seen)
+        } else {
+            let applied = |record: &StepRecord| self.applied_change(record, seen);
+            let newest = self.changes_of(object).find_map(applied);
+            // Changes of subresources leave no key, so take the key of the newest other change.
+            let newest_with_key = self
+                .changes_of(object)
+                .filter(|record| !is_subresource(self.step_of(record)))
+                .find_map(applied);
+            let (Some((_, mut outcome)), Some((key, _))) = (newest, newest_with_key) else {
+                return ObjectComparison::NotChangedByRun;
+            };
+            if self.only_replicas_changed(step, &outcome, seen) {
+                outcome.generation = effect::generation(seen);
+            }
+            effect::unchanged_since(&outcome, &key, Some(seen))
+        };
+        if is_unchanged { ObjectComparison::AsLeftByRun } else { ObjectComparison::ChangedByOthers }
+    }
+
+    /// Returns the key and the outcome of a step whose change has happened. If the result of the
+    /// step is unknown, its key on the object shows that the change has happened.
+    fn applied_change(&self, record: &StepRecord, seen: &Value) -> Option<(String, StepOutcome)> {
+        let key = effect::step_key(self.request(), record.phase, record.index);
+        let outcome = match record.state {
+            StepState::Done => StepOutcome::of(record)?,
+            _ if effect::has_key(seen, &key) => {
+                let intent: Intent = serde_json::from_value(record.intent.clone()).ok()?;
+                StepOutcome::read_back(self.step_of(record), &intent, Some(seen), Timestamp::now())
+            }
+            _ => return None,
+        };
+        Some((key, outcome))
+    }
+
+    /// Returns true if the spec is as in `outcome`, except for replicas that an autoscaler has
+    /// changed and that `step` does not set. The generation of the object may then differ.
+    fn only_replicas_changed(&self, step: &Step, outcome: &StepOutcome, seen: &Value) -> bool {
+        let is_rest_unchanged =
+            outcome.unscaled.as_deref().zip(effect::unscaled(seen)).is_some_and(|(signature, spec)| {
+                self.runner.ledger.keys().verify(UNSCALED, &spec, signature)
+            });
+        let replicas = &seen["spec"]["replicas"];
+        // A new annotation raises the generation of a Deployment, although its spec is unchanged.
+        let has_same_replicas = outcome.replicas.is_some() && outcome.replicas == replicas.as_i64();
+        // A workload without replicas was stopped on purpose, so Petrel leaves it alone.
+        let is_autoscaled = effect::is_scaled(seen) && *replicas != 0;
+        is_rest_unchanged && (has_same_replicas || is_autoscaled && is_patch_without_replicas(step))
+    }
+
+    /// Returns the tool, such as Argo CD, that has overwritten this run's last change of an object.
+    /// Returns `None` for a drill, where overwriting the fault counts as a repair.
+    pub fn reverted_by(&self, object: &ObjectRef, seen: &Value) -> Option<&'static str> {
+        let change = self.changes_of(object).next()?;
+        let step = self.step_of(change);
+        let is_changed = !self.plan().is_drill()
+            && self.compare_with_run(step, object, seen) == ObjectComparison::ChangedByOthers
+            && !self.has_written_values(change, seen);
+        is_changed.then(|| gitops::reverted_by(step, seen)).flatten()
+    }
+
+    /// Returns true if somebody else has overwritten this run's last patch of a workload, so that
+    /// its rollout cannot verify the run. Ignores temporary changes, and patches of the replicas,
+    /// which autoscalers change.
+    pub fn is_overwritten(&self, object: &ObjectRef, seen: &Value) -> bool {
+        let Some(change) = self.changes_of(object).next() else { return false };
+        let step = self.step_of(change);
+        self.is_lasting()
+            && WORKLOADS.contains(&object.kind.as_str())
+            && is_patch_without_replicas(step)
+            && self.compare_with_run(step, object, seen) == ObjectComparison::ChangedByOthers
+            && !self.has_written_values(change, seen)
+    }
+
+    /// Returns true if somebody else has scaled a workload to 0 since this run's last change of it.
+    /// Its rollout is then complete, although no pod runs the change.
+    pub fn is_scaled_to_zero(&self, object: &ObjectRef, seen: &Value) -> bool {
+        let newest = self.changes_of(object).next();
+        let left = newest.and_then(|record| StepOutcome::of(record)?.replicas);
+        self.is_lasting() && left.is_some_and(|replicas| replicas > 0) && seen["spec"]["replicas"] == 0
+    }
+
+    /// Returns true if the changes of this run are meant to stay.
+    fn is_lasting(&self) -> bool {
+        !self.is_undoing && !self.is_temporary() && !self.plan().is_drill()
+    }
+
+    /// Returns this run's changes of an object that happened or may have happened, newest first.
+    fn changes_of(&self, object: &ObjectRef) -> impl Iterator<Item = &StepRecord> {
+        let mut changes: Vec<&StepRecord> = self
+            .records
+            .iter()
+            .filter(|record| matches!(record.state, StepState::Done | StepState::Unknown))
+            .filter(|record| self.step_of(record).object().is_some_and(|changed| changed.is_same(object)))
+            .collect();
+        let order =
+            |record: &StepRecord| (record.phase != Phase::Act, record.phase == Phase::Undo, record.index);
+        changes.sort_by_key(|record| std::cmp::Reverse(order(record)));
+        changes.into_iter()
+    }
+
+    pub fn step_of(&self, record: &StepRecord) -> &Step {
+        self.plan().step(record.phase, record.index).unwrap_or(&Step::NoUndo)
+    }
+
+    /// Returns the last changes of this run, to check an object's status. See [`LastWrites`].
+    pub fn last_writes(&self, object: &ObjectRef, now: Timestamp) -> Option<LastWrites> {
+        let newest = self.changes_of(object).find(|record| record.state == StepState::Done);
+        let exceeded = newest.and_then(|record| StepOutcome::of(record)?.exceeded);
+        Some(LastWrites { ago_s: now.duration_since(self.last_change()?).as_secs(), exceeded })
+    }
+}
+
+fn changed_by_others(name: &str) -> RestoreCheck {
+    RestoreCheck::Changed(format!("someone or something else has changed {name} in the meantime"))
+}
+
+/// Checks only the field that a drill broke, whatever else has changed.
+fn check_drill(fault: &Condition, seen: Value) -> RestoreCheck {
+    match condition::look(fault, Some(&seen), None) {
+        ConditionState::Holds => {
+            RestoreCheck::Changed("somebody has already changed what the drill broke".into())
+        }
+        ConditionState::Fails(why) => RestoreCheck::Changed(why),
+        ConditionState::Waiting(_) | ConditionState::Inconclusive(_) => RestoreCheck::AsLeftByRun(seen),
+    }
+}
+
+fn is_subresource(step: &Step) -> bool {
+    matches!(step, Step::Subresource { .. })
+}
+
+fn is_patch_without_replicas(step: &Step) -> bool {
+    matches!(step, Step::Patch { .. }) && !step.sets_replicas()
+}
+
+/// Returns the kind and the name of a step's object, such as `Deployment checkout`.
+pub(super) fn object_name(step: &Step) -> String {
+    step.object().map(|object| format!("{} {}", object.kind, object.name)).unwrap_or_default()
+}

@@ -1,0 +1,241 @@
+//! Compares an object with the values that a patch writes, field by field (G7). Does no I/O.
+//!
+//! The API server can store other values than the patch contains, for example because of a mutating
+//! webhook. These values can be secrets, so the outcome of a step keeps only their signatures.
+
+use crate::catalogue::change::{are_unique, merge_key};
+use crate::json::items;
+use crate::objects::quantity;
+use ledger::{Keys, PatchKind, Step};
+use serde_json::{Value, json};
+
+/// The label of the signatures of [`WrittenValues::sign_mutated`].
+const MUTATED: &str = "mutated value";
+
+/// The fields that a patch writes, with their values in one object.
+pub(super) struct WrittenValues(Vec<WrittenField>);
+
+struct WrittenField {
+    /// A JSON pointer in which the keys of list items replace their positions.
+    path: String,
+    /// The value in the object. `null` if the field does not exist.
+    found: Value,
+    /// True if `found` is the value that the patch writes.
+    is_same: bool,
+}
+
+impl WrittenValues {
+    /// Compares an object with a step's patch. Returns `None` if the step is not a patch.
+    pub fn of(step: &Step, seen: &Value) -> Option<WrittenValues> {
+        let (Step::Patch { kind, body, .. } | Step::Subresource { kind, body, .. }) = step else {
+            return None;
+        };
+        if *kind != PatchKind::Json {
+            return Some(WrittenValues(fields(*kind, "", body, seen)));
+        }
+        let mut all = Vec::new();
+        for operation in items(body) {
+            let wanted = match operation["op"].as_str() {
+                Some("add" | "replace") => &operation["value"],
+                Some("remove") => &Value::Null,
+                _ => continue,
+            };
+            let path = operation["path"].as_str().unwrap_or_default();
+            all.extend(fields(*kind, path, wanted, seen.pointer(path).unwrap_or(&Value::Null)));
+        }
+        Some(WrittenValues(all))
+    }
+
+    /// Returns a signature of each value that differs from the patch. The signatures include the
+    /// step's key, so that nobody can confirm a guessed secret with another request.
+    pub fn sign_mutated(&self, keys: &Keys, step_key: &str) -> Vec<String> {
+        self.different().map(|field| keys.sign(MUTATED, &(step_key, &field.path, &field.found))).collect()
+    }
+
+    /// Counts values as the patch's own if [`WrittenValues::sign_mutated`] has signed them.
+    pub fn with_mutated(mut self, keys: &Keys, step_key: &str, signatures: &[String]) -> WrittenValues {
+        for field in self.0.iter_mut().filter(|field| !field.is_same) {
+            let signed = (step_key, &field.path, &field.found);
+            let is_signed = signatures.iter().any(|signature| keys.verify(MUTATED, &signed, signature));
+            field.is_same = is_signed;
+        }
+        self
+    }
+
+    pub fn are_all_same(&self) -> bool {
+        self.different().next().is_none()
+    }
+
+    /// Returns true if a label, an annotation or other metadata differs from the patch.
+    pub fn differ_in_metadata(&self) -> bool {
+        self.different().any(|field| is_within(&field.path, "/metadata"))
+    }
+
+    /// Returns true if the object still has a value of this patch that `undo` would change.
+    pub fn remain_in_part(&self, undo: &WrittenValues) -> bool {
+        self.0.iter().filter(|field| field.is_same).any(|ours| {
+            undo.different().any(|old| is_within(&ours.path, &old.path) || is_within(&old.path, &ours.path))
+        })
+    }
+
+    fn different(&self) -> impl Iterator<Item = &WrittenField> {
+        self.0.iter().filter(|field| !field.is_same)
+    }
+}
+
+/// Returns true if the object has the values that a patch contains. Placeholders match any value.
+pub(super) fn has_values(step: &Step, seen: &Value) -> bool {
+    WrittenValues::of(step, seen).is_some_and(|values| values.are_all_same())
+}
+
+/// Compares the part of a patch at `path` with the same part of an object. Understands the
+/// directives that `strategic_patch` writes.
+fn fields(kind: PatchKind, path: &str, wanted: &Value, found: &Value) -> Vec<WrittenField> {
+    let single = |is_same: bool| vec![WrittenField { path: path.into(), found: found.clone(), is_same }];
+    match wanted {
+        Value::Object(parts) if parts.contains_key("$") => single(true),
+        Value::Object(_) if wanted["$patch"] == "delete" => single(found.is_null()),
+        Value::Object(parts) => parts
+            .iter()
+            .flat_map(|(name, wanted)| match name.strip_prefix("$setElementOrder/") {
+                Some(list) => vec![order(child(path, name), wanted, &found[list])],
+                None => fields(kind, &child(path, name), wanted, &found[name]),
+            })
+            .collect(),
+        Value::Array(all) => match item_key(kind, path, all) {
+            Some(key) => all
+                .iter()
+                .flat_map(|item| {
+                    let found = items(found).find(|other| other[key] == item[key]).unwrap_or(&Value::Null);
+                    fields(kind, &child(path, &item[key].to_string()), item, found)
+                })
+                .collect(),
+            None => {
+                let all: Vec<&Value> = all.iter().filter(|item| item["$patch"] != "replace").collect();
+                let has_same_length = all.len() == items(found).count();
+                single(has_same_length && items(found).zip(all).all(|(found, item)| contains(found, item)))
+            }
+        },
+        _ => single(contains(found, wanted)),
+    }
+}
+
+/// Returns the field that identifies the items of a list in a patch. Returns `None` if the list can
+/// only be compared as a whole.
+fn item_key(kind: PatchKind, path: &str, list: &[Value]) -> Option<&'static str> {
+    let key = match kind {
+        PatchKind::Strategic => merge_key(path.rsplit('/').next()?),
+        _ => (!list.is_empty()).then_some("name"),
+    };
+    key.filter(|key| are_unique(list, key))
+}
+
+/// Compares a list with a `$setElementOrder` directive. Ignores items that only one of them has.
+fn order(path: String, wanted: &Value, list: &Value) -> WrittenField {
+    let found: Vec<&Value> =
+        items(list).filter_map(|item| items(wanted).find(|key| contains(item, key))).collect();
+    let expected: Vec<&Value> = items(wanted).filter(|key| found.contains(key)).collect();
+    WrittenField { path, is_same: found == expected, found: json!(found) }
+}
+
+fn child(path: &str, name: &str) -> String {
+    format!("{path}/{}", name.replace('~', "~0").replace('/', "~1"))
+}
+
+fn is_within(path: &str, parent: &str) -> bool {
+    path.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Returns true if a value has all wanted fields with their values. List items are matched by name.
+pub(super) fn contains(seen: &Value, wanted: &Value) -> bool {
+    match (seen, wanted) {
+        (_, Value::Object(fields)) if fields.contains_key("$") => true,
+        (_, Value::Object(fields)) => {
+            fields.iter().all(|(name, wanted)| contains(seen.get(name).unwrap_or(&Value::Null), wanted))
+        }
+        (Value::Array(seen), Value::Array(wanted))
+            if wanted.iter().all(|item| item.get("name").is_some()) =>
+        {
+            wanted.iter().all(|wanted| {
+                seen.iter().any(|item| item.get("name") == wanted.get("name") && contains(item, wanted))
+            })
+        }
+        _ => seen == wanted || quantity(seen).is_some_and(|seen| Some(seen) == quantity(wanted)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalogue::change::strategic_patch;
+    use proptest::prelude::*;
+
+    fn patch(from: &Value, to: &Value) -> Step {
+        let object = ledger::testing::object("checkout");
+        Step::Patch { object, kind: PatchKind::Strategic, body: strategic_patch(from, to) }
+    }
+
+    fn compared(step: &Step, seen: &Value) -> WrittenValues {
+        WrittenValues::of(step, seen).unwrap()
+    }
+
+    /// Generates a list whose keys can repeat.
+    fn list(key: &'static str) -> impl Strategy<Value = Value> {
+        let item = ("[a-d]", "[x-y]").prop_map(move |(name, value)| json!({key: name, "value": value}));
+        prop::collection::vec(item, 1..4).prop_map(Value::from)
+    }
+
+    fn pod() -> impl Strategy<Value = Value> {
+        let container = (list("name"), list("mountPath"));
+        (prop::collection::btree_map("[a-b]", container, 1..3), list("key")).prop_map(|(all, tolerations)| {
+            let containers: Vec<Value> = all
+                .into_iter()
+                .map(|(name, (env, mounts))| json!({"name": name, "env": env, "volumeMounts": mounts}))
+                .collect();
+            json!({"containers": containers, "tolerations": tolerations})
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn a_strategic_patch_is_found_in_its_result_and_not_in_its_origin(old in pod(), new in pod()) {
+            let (change, undo) = (patch(&old, &new), patch(&new, &old));
+            prop_assert!(has_values(&change, &new));
+            prop_assert_eq!(has_values(&change, &old), old == new);
+            let remains = |seen: &Value| compared(&change, seen).remain_in_part(&compared(&undo, seen));
+            prop_assert_eq!(remains(&new), old != new);
+            prop_assert!(!remains(&old));
+        }
+    }
+
+    #[test]
+    fn the_order_of_a_list_counts_and_items_of_others_do_not() {
+        let env = |names: &str| {
+            let all: Vec<Value> = names.chars().map(|name| json!({"name": name})).collect();
+            json!({"env": all})
+        };
+        let change = patch(&env("BCX"), &env("ABC"));
+        for (names, expected) in [("ABC", true), ("AYB", true), ("BAC", false), ("ABCX", false)] {
+            assert_eq!(has_values(&change, &env(names)), expected, "{names}");
+        }
+    }
+
+    #[test]
+    fn a_value_that_a_webhook_has_changed_counts_as_written() {
+        let pod =
+            |image: &str, cpu: &str| json!({"containers": [{"name": "app", "image": image, "cpu": cpu}]});
+        let (old, stored) = (pod("mirror/app:1", "1"), pod("mirror/app:2", "500m"));
+        let (change, undo) = (patch(&old, &pod("app:2", "0.5")), patch(&stored, &old));
+        let keys = Keys::parse(&Keys::generate()).unwrap();
+        let signatures = compared(&change, &stored).sign_mutated(&keys, "k");
+        assert_eq!(signatures.len(), 1);
+        let state = |key: &str, seen: &Value| {
+            let values = compared(&change, seen).with_mutated(&keys, key, &signatures);
+            (values.are_all_same(), values.remain_in_part(&compared(&undo, seen)))
+        };
+        assert_eq!(state("k", &stored), (true, true));
+        assert_eq!(state("k", &pod("mirror/app:2", "2")), (false, true));
+        assert_eq!(state("k", &pod("mirror/app:3", "2")), (false, false));
+        assert!(!state("another step", &stored).0);
+    }
+}

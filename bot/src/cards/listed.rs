@@ -1,0 +1,44 @@
+//! Requests in lists, which show the same state as the request's card.
+
+use super::{card::Tone, draw};
+use jiff::Timestamp;
+use ledger::{Ledger, LedgerError, Request, RequestState, RequestView};
+
+/// A request with the status and the colour of its card.
+pub struct ListedRequest {
+    pub request: Request,
+    pub status: String,
+    pub tone: Tone,
+}
+
+impl ListedRequest {
+    pub fn of(view: &RequestView, now: Timestamp) -> ListedRequest {
+        let (status, tone) = (draw::status(view, now), draw::view_tone(view, now));
+        ListedRequest { request: view.request.clone(), status, tone }
+    }
+
+    /// Reads the votes and the run of an open request. The status of an ended request depends on
+    /// neither.
+    pub async fn read(ledger: &Ledger, request: Request, now: Timestamp) -> Result<Self, LedgerError> {
+        let stored = if request.state.is_final() { None } else { ledger.view(request.id).await? };
+        let (votes, run, steps) = stored.map(|view| (view.votes, view.run, view.steps)).unwrap_or_default();
+        Ok(ListedRequest::of(&RequestView { request, votes, run, steps, pull_request: None }, now))
+    }
+
+    pub async fn read_all(
+        ledger: &Ledger,
+        requests: Vec<Request>,
+        now: Timestamp,
+    ) -> Result<Vec<Self>, LedgerError> {
+        let mut all = Vec::new();
+        for request in requests {
+            all.push(ListedRequest::read(ledger, request, now).await?);
+        }
+        Ok(all)
+    }
+
+    /// Returns the planned start of an approved request that has not started yet.
+    pub fn starts(&self) -> Option<Timestamp> {
+        self.request.ask.not_before.filter(|_| self.request.state == RequestState::Approved)
+    }
+}
