@@ -46,9 +46,9 @@ pub fn file_with(context: &str, files: &Path) -> Result<PathBuf, String> {
 
 /// What [`create`] lets the account do.
 pub struct Roles {
-    /// Leave out the role for changes.
+    /// Leave out the role for changes. An account that is read-only already stays so without this.
     pub is_read_only: bool,
-    /// Replace the roles of an existing account. This restores rights that somebody has removed.
+    /// Replace the roles of an existing account. This restores rules that somebody has removed.
     pub replaces: bool,
     /// The people whom Petrel may impersonate.
     pub people: Vec<KubernetesUser>,
@@ -61,9 +61,14 @@ pub struct Account {
     /// False if the service account existed already.
     pub is_new: bool,
     pub has_kept_roles: bool,
+    /// The account lacks the binding `petrel-change`.
+    pub is_read_only: bool,
+    pub deleted_bindings: Vec<&'static str>,
 }
 
 /// Creates or updates the service account with its roles and a token that does not expire.
+/// Deletes no binding while it keeps the roles, because the cluster may have another name in Petrel
+/// that needs the binding.
 pub async fn create(admin: &ClusterConfig, roles: Roles) -> Result<Account> {
     let Roles { is_read_only, replaces, people } = roles;
     let cluster = Clusters::new(vec![admin.clone()]).get(&admin.name)?;
@@ -72,9 +77,16 @@ pub async fn create(admin: &ClusterConfig, roles: Roles) -> Result<Account> {
         Err(ClusterError::NotFound { .. }) => true,
         Err(error) => return Err(error),
     };
-    let keeps = !replaces && cluster.find(&rbac("ClusterRole", "petrel-read")).await?.is_some();
+    // Look for a role, not for the service account, which remains after `disable`.
+    let has_roles = cluster.find(&rbac("ClusterRole", "petrel-read")).await?.is_some();
+    let may_change = cluster.find(&rbac("ClusterRoleBinding", "petrel-change")).await?.is_some();
+    let keeps = has_roles && !replaces;
     let kept: &[&str] = if keeps { &["petrel-read", "petrel-change"] } else { &[] };
     let other = |message: String| ClusterError::Other { cluster: admin.name.clone(), message, status: None };
+    if is_read_only && keeps && may_change {
+        return Err(other("the account has write access; add --replace-roles to make it read-only".into()));
+    }
+    let is_read_only = is_read_only || (has_roles && !may_change);
     let unwanted = [("petrel-change", is_read_only), ("petrel-impersonate", people.is_empty())];
     let unwanted = unwanted.into_iter().filter_map(|(role, unwanted)| unwanted.then_some(role));
     let unwanted: Vec<&str> = unwanted.collect();
@@ -90,8 +102,11 @@ pub async fn create(admin: &ClusterConfig, roles: Roles) -> Result<Account> {
     for object in objects.iter().filter(is_wanted).chain([&token]) {
         cluster.patch(&ObjectRef::of(object), PatchKind::Apply, object, false).await?;
     }
+    let mut deleted_bindings = Vec::new();
     for role in unwanted {
-        delete(&cluster, rbac("ClusterRoleBinding", role)).await?;
+        if !keeps && delete(&cluster, rbac("ClusterRoleBinding", role)).await? {
+            deleted_bindings.push(role);
+        }
     }
     for _ in 0..LOOKS {
         let secret = cluster.get(&ObjectRef::of(&token)).await?;
@@ -100,7 +115,13 @@ pub async fn create(admin: &ClusterConfig, roles: Roles) -> Result<Account> {
         {
             let token = String::from_utf8(token).map_err(|error| other(error.to_string()))?;
             let credentials = kubeconfig(admin, token).map_err(other)?;
-            return Ok(Account { credentials, is_new, has_kept_roles: keeps });
+            return Ok(Account {
+                credentials,
+                is_new,
+                has_kept_roles: keeps,
+                is_read_only,
+                deleted_bindings,
+            });
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
@@ -124,13 +145,14 @@ fn rbac(kind: &str, name: &str) -> ObjectRef {
     ObjectRef::new("rbac.authorization.k8s.io/v1", kind, None, name)
 }
 
-async fn delete(cluster: &Cluster, mut object: ObjectRef) -> Result<()> {
+/// Returns false if the object does not exist.
+async fn delete(cluster: &Cluster, mut object: ObjectRef) -> Result<bool> {
     match cluster.get(&object).await {
         Ok(found) => {
             object.uid = found["metadata"]["uid"].as_str().map(String::from);
-            cluster.delete(&object, None, false).await
+            cluster.delete(&object, None, false).await.map(|()| true)
         }
-        Err(ClusterError::NotFound { .. }) => Ok(()),
+        Err(ClusterError::NotFound { .. }) => Ok(false),
         Err(error) => Err(error),
     }
 }

@@ -20,16 +20,14 @@ use crate::cluster::{Cluster, ClusterError, Clusters};
 use crate::policy::{
     Explained, Facts, Obstacle, Policy, PolicyHandle, RequestFacts, Who, refused_by, suggestion,
 };
-use crate::secret::{HIDDEN, hide, hide_typed};
+use crate::secret::{hide, hide_link_codes, hide_typed};
 use crate::{catalogue, cluster, gitops, identity, trace};
 use jiff::Timestamp;
 use ledger::{
-    Activity, Actor, Ask, ConcurrencyLimit, Decision, Ledger, LedgerError, MaskedPlanWithDigest, Person,
-    Place, Plan, Refusal, Request, RequestFilter, RequestId, RequestOrigin, RequestState, Stored,
+    Activity, Actor, Ask, ConcurrencyLimit, Decision, Demand, Ledger, LedgerError, MaskedPlanWithDigest,
+    Person, Place, Plan, Refusal, Request, RequestFilter, RequestId, RequestOrigin, RequestState, Stored,
 };
-use regex::Regex;
 use serde_json::{Value, json};
-use std::sync::LazyLock;
 use std::time::Duration;
 use stored::readable;
 use tracing::{Instrument, debug_span};
@@ -44,16 +42,6 @@ pub(crate) const LOST_GROUPS: &str =
 const PLAN_DEADLINE: Duration = Duration::from_secs(10);
 /// Maximum length of a reason in characters, because Petrel stores reasons for ever.
 const MAX_REASON_CHARS: usize = 4_000;
-/// The form of a code for `people link`.
-static LINK_CODE: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new("[[:alnum:]]{4}-[[:alnum:]]{4}-[[:alnum:]]{4}").expect("a valid pattern"));
-
-/// Returns the parts of a text that look like a code for `people link`. The parts can overlap, so
-/// that `link-K7QF-M2XD-9TRA` yields its code too.
-pub fn link_codes(text: &str) -> impl Iterator<Item = &str> {
-    let next = move |last: &regex::Match<'_>| LINK_CODE.find_at(text, last.start() + 1);
-    std::iter::successors(LINK_CODE.find(text), next).map(|found| found.as_str())
-}
 
 /// The gate for all changes. Cloning it is cheap.
 #[derive(Clone)]
@@ -110,6 +98,7 @@ enum Unplanned {
     RefusedByRule {
         rule: String,
         reason: String,
+        demands: Option<Demand>,
         trace: Vec<String>,
         obstacle: Option<Obstacle>,
     },
@@ -173,7 +162,7 @@ impl Gate {
             let because = self.stranger(actor).to_string();
             // Hide link codes in the logged line. A mistyped `people link` command can contain one,
             // and the code is a secret.
-            let line = hide_typed(&LINK_CODE.replace_all(line, HIDDEN));
+            let line = hide_typed(&hide_link_codes(line));
             let body = json!({ "line": line, "place": place, "because": because });
             self.ledger.refused_stranger("ask.rejected", actor.as_str(), "", &body, now).await?;
         }
@@ -249,7 +238,7 @@ impl Gate {
             && let Some(request) = self.find_awaiting_duplicate(&ask, &who, &shown, &decision, now).await?
         {
             let why = format!("already requested: request {} is waiting for approval", request.id.short());
-            self.reject(&ask, Unplanned::Rejected(Submitted::NoChange(why)), now).await?;
+            self.record_rejection(&ask, Some(why), None, now).await?;
             return Ok(Submitted::Request { request: Box::new(request), fresh: false });
         }
         let version = policy.version();
@@ -271,16 +260,10 @@ impl Gate {
         let full_parameters = submitted.parameters;
         let parameters = repeated::to_store(&submitted.action, &full_parameters, self.ledger.keys());
         let mut ask = Ask { parameters, ..submitted };
-        let planned = self.plan_new(id, &mut ask, &full_parameters, who, policy, now).await;
-        // A rule cannot make a lasting change if a GitOps tool would revert it, or if the policy
-        // demands a pull request.
-        let cannot_last = match &planned {
-            Ok(planned) => planned.plan.blast.reverted_in_s.is_some(),
-            Err(Unplanned::RefusedByRule { rule, reason, .. }) => {
-                Decision::Refuse { rule: rule.clone(), reason: reason.clone() }.needs_pull_request()
-            }
-            Err(_) => false,
-        };
+        let planned =
+            self.plan_with_correct_namespace(id, &mut ask, &full_parameters, who, policy, now).await;
+        // A rule cannot make a lasting change if a GitOps tool would revert it.
+        let cannot_last = planned.as_ref().is_ok_and(|planned| planned.plan.blast.reverted_in_s.is_some());
         if cannot_last
             && ask.actor.is_alert()
             && let Some((ask, planned)) = self.plan_temporary(id, &ask, who, policy, now).await
@@ -317,7 +300,7 @@ impl Gate {
             && !matches!(decision, Decision::Refuse { .. })
             && let Some(reason) = self.policy.objection(id, ask, facts.plan, now).await
         {
-            return Decision::Refuse { rule: COMPLIANCE.into(), reason };
+            return Decision::refuse(COMPLIANCE.into(), reason);
         }
         decision
     }
@@ -530,25 +513,36 @@ impl Gate {
     ) -> Result<Submitted, LedgerError> {
         let (rule, submitted) = match unplanned {
             Unplanned::Rejected(submitted) => (None, submitted),
-            Unplanned::RefusedByRule { rule, reason, .. } => {
-                (Some(rule), Submitted::Refused(Refusal::from_decision(reason)))
+            Unplanned::RefusedByRule { rule, reason, demands, .. } => {
+                (Some(rule), Submitted::Refused(Refusal::from_decision(reason, demands)))
             }
             Unplanned::Ledger(error) => return Err(error),
         };
+        self.record_rejection(ask, submitted.rejection(), rule, now).await?;
+        Ok(submitted)
+    }
+
+    /// Writes the log entry that says why the gate stores no request.
+    async fn record_rejection(
+        &self,
+        ask: &Ask,
+        because: Option<String>,
+        rule: Option<String>,
+        now: Timestamp,
+    ) -> Result<(), LedgerError> {
         let body = json!({
             "line": ask.line, "action": ask.action, "target": ask.target.to_string(), "place": ask.place,
-            "because": submitted.rejection(), "rule": rule,
+            "because": because, "rule": rule,
         });
-        self.record_refusal("ask.rejected", &ask.actor, None, body, now).await?;
-        Ok(submitted)
+        self.record_refusal("ask.rejected", &ask.actor, None, body, now).await
     }
 }
 
 /// Returns the refusal if the policy refuses the request whatever its plan is.
 fn refusal_before_planning(policy: &Policy, asked: RequestFacts<'_>) -> Option<Unplanned> {
     let Explained { decision, trace, obstacle } = policy.refuses_every_plan(asked)?;
-    let Decision::Refuse { rule, reason } = decision else { return None };
-    Some(Unplanned::RefusedByRule { rule, reason, trace, obstacle })
+    let Decision::Refuse { rule, reason, demands } = decision else { return None };
+    Some(Unplanned::RefusedByRule { rule, reason, demands, trace, obstacle })
 }
 
 /// Hides secrets in the typed texts of a request, and normalizes its target.
@@ -571,8 +565,8 @@ fn stranger(policy: &Policy, actor: &Actor) -> Refusal {
     let whom = policy.contact().unwrap_or("the people who maintain the policy file");
     Refusal::Policy {
         reason: format!(
-            "I do not know {actor}. Ask {whom} to add this identity to somebody in the policy file. If I know you in another \
-             chat, type `people link` there, and then type the command from my reply here."
+            "Petrel does not know {actor}. Ask {whom} to add this identity to somebody in the policy file. If Petrel knows you in \
+             another chat, type `people link` there, and then type the command from the reply here."
         ),
     }
 }

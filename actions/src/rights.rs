@@ -59,6 +59,12 @@ impl NeededRights {
         NeededRights { rights, people, secrets }
     }
 
+    /// Leaves out the permissions of the role for changes.
+    pub fn without_changes(mut self) -> NeededRights {
+        self.rights.retain(|right, _| is_reading(right));
+        self
+    }
+
     /// Adds the permission to impersonate these people.
     pub fn and_impersonating(self, people: Vec<KubernetesUser>) -> NeededRights {
         NeededRights { people, ..self }
@@ -113,13 +119,10 @@ impl NeededRights {
     }
 
     /// Returns the rules of two roles: one for reading, and one for changes.
-    /// Running commands in containers counts as a change.
     pub fn rules(&self) -> [RbacRules; 2] {
         let mut roles = [RbacRules::new(), RbacRules::new()];
         for (right, commands) in &self.rights {
-            let reads =
-                matches!(right.verb, Verb::Get | Verb::List | Verb::Watch) && right.resource.1 != "pods/exec";
-            let rules = roles[usize::from(!reads)].entry(right.resource).or_default();
+            let rules = roles[usize::from(!is_reading(right))].entry(right.resource).or_default();
             rules.insert(right.verb, commands.clone());
         }
         roles
@@ -144,6 +147,11 @@ impl NeededRights {
         }
         yaml
     }
+}
+
+/// Running commands in containers counts as a change.
+fn is_reading(right: &Right) -> bool {
+    matches!(right.verb, Verb::Get | Verb::List | Verb::Watch) && right.resource.1 != "pods/exec"
 }
 
 /// Returns YAML with a role and its binding to Petrel's service account.

@@ -185,10 +185,7 @@ struct Listeners {
 /// Listens on all configured addresses, and checks their TLS files.
 fn bind_listeners(config: &Config) -> Result<Listeners> {
     let server = bind(config.server.listen, "[server]")?;
-    let metrics = match config.metrics.listen {
-        None => None,
-        Some(listen) => Some(bind(listen, "[metrics]")?),
-    };
+    let metrics = config.metrics.listen.map(|listen| bind(listen, "[metrics]")).transpose()?;
     let mut external_metrics = Vec::new();
     for external in &config.external_metrics {
         tls(&external.tls).context("cannot serve external metrics")?;

@@ -61,8 +61,14 @@ pub struct TimelineSubject {
     pub cluster: String,
     /// The namespace. `None` for nodes and for a whole cluster.
     pub namespace: Option<String>,
-    /// Kind and name of the object. `None` for a whole namespace or cluster.
-    pub object: Option<(String, String)>,
+    /// `None` for a whole namespace or cluster.
+    pub object: Option<TimelineObject>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct TimelineObject {
+    pub kind: String,
+    pub name: String,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -78,12 +84,14 @@ pub struct TimelineLine {
     pub guard: Guard,
     /// The object that this timeline entry describes. In a cluster with impersonation, the reader
     /// needs the cluster's permission to see it.
-    pub read: Option<Target>,
+    pub object: Option<Target>,
     /// Whether this change created a new revision of the workload's pods, to which `rollback` can
     /// return.
     pub is_release: bool,
     /// Whether this is a request that has not started, and so has changed nothing yet.
     pub is_pending: bool,
+    /// For a running request, the text without its progress.
+    pub without_progress: Option<String>,
 }
 
 impl TimelineLine {
@@ -96,9 +104,10 @@ impl TimelineLine {
             link: None,
             request: None,
             guard,
-            read: None,
+            object: None,
             is_release: false,
             is_pending: false,
+            without_progress: None,
         }
     }
 
@@ -114,7 +123,7 @@ impl TimelineSubject {
         let Target { cluster, namespace, kind, name, .. } = target.clone();
         match kind.as_str() {
             "Namespace" => TimelineSubject { cluster, namespace: Some(name), object: None },
-            _ => TimelineSubject { cluster, namespace, object: Some((kind, name)) },
+            _ => TimelineSubject { cluster, namespace, object: Some(TimelineObject { kind, name }) },
         }
     }
 
@@ -122,10 +131,11 @@ impl TimelineSubject {
     /// node.
     pub fn of_incident(group: &Group) -> Option<TimelineSubject> {
         let (namespace, object) = match group {
-            Group::Workload { namespace, workload, .. } => {
-                (namespace.clone(), (workload.kind.clone(), workload.name.clone()))
-            }
-            Group::Node { node, .. } => (None, ("Node".to_string(), node.clone())),
+            Group::Workload { namespace, workload, .. } => (
+                namespace.clone(),
+                TimelineObject { kind: workload.kind.clone(), name: workload.name.clone() },
+            ),
+            Group::Node { node, .. } => (None, TimelineObject { kind: "Node".into(), name: node.clone() }),
             Group::Name { .. } => return None,
         };
         Some(TimelineSubject { cluster: group.cluster()?.into(), namespace, object: Some(object) })
@@ -136,20 +146,22 @@ impl TimelineSubject {
         let (cluster, namespace) = (Some(self.cluster.clone()), self.namespace.clone());
         let group = match self.object.clone() {
             None => return IncidentFilter { cluster, namespace, limit, ..IncidentFilter::default() },
-            Some((kind, node)) if kind == "Node" => Group::Node { cluster, node },
-            Some((kind, name)) => Group::Workload { cluster, namespace, workload: Workload { kind, name } },
+            Some(TimelineObject { kind, name: node }) if kind == "Node" => Group::Node { cluster, node },
+            Some(TimelineObject { kind, name }) => {
+                Group::Workload { cluster, namespace, workload: Workload { kind, name } }
+            }
         };
         IncidentFilter { group: Some(group), limit, ..IncidentFilter::default() }
     }
 
     /// Returns the console page of the subject.
     pub fn page(&self) -> Option<String> {
-        let (kind, name) = self.object.as_ref()?;
+        let TimelineObject { kind, name } = self.object.as_ref()?;
         address::object(&self.cluster, self.namespace.as_deref(), kind, name)
     }
 
     fn is_object(&self, kind: &str, name: &str) -> bool {
-        self.object.as_ref().is_some_and(|object| object.0 == kind && object.1 == name)
+        self.object.as_ref().is_some_and(|object| object.kind == kind && object.name == name)
     }
 
     fn target(&self, kind: &str, name: &str) -> Target {
@@ -183,7 +195,7 @@ impl App {
         }
         let mut shown = Vec::new();
         for mut line in all {
-            if let Some(Target { cluster, namespace, kind, name, .. }) = &line.read
+            if let Some(Target { cluster, namespace, kind, name, .. }) = &line.object
                 && impersonates
                 && !self.may_get(who, cluster, kind, namespace.as_deref(), name, now).await
             {
@@ -245,7 +257,8 @@ pub async fn changes_around_incident(
 /// by rules, drills, dry runs and refused requests.
 pub async fn manual_fixes(ledger: &Ledger, incident: &Incident) -> Result<Vec<Request>, LedgerError> {
     let subject = TimelineSubject::of_incident(&incident.group);
-    let Some((subject, (kind, name))) = subject.as_ref().and_then(|one| Some((one, one.object.as_ref()?)))
+    let Some((subject, TimelineObject { kind, name })) =
+        subject.as_ref().and_then(|one| Some((one, one.object.as_ref()?)))
     else {
         return Ok(Vec::new());
     };
@@ -279,7 +292,7 @@ async fn read_dependencies(
     subject: &TimelineSubject,
     since: Timestamp,
 ) -> Result<Dependencies, LedgerError> {
-    let Some((kind, name)) = &subject.object else { return Ok(Dependencies::default()) };
+    let Some(TimelineObject { kind, name }) = &subject.object else { return Ok(Dependencies::default()) };
     if kind == "Node" {
         return Ok(Dependencies { nodes: [name.clone()].into(), ..Dependencies::default() });
     }
@@ -334,7 +347,7 @@ async fn read_versions(
         limit: MAX_ROWS_PER_SOURCE,
         ..VersionFilter::default()
     };
-    let Some((_, name)) = &subject.object else { return ledger.versions(&all).await };
+    let Some(TimelineObject { name, .. }) = &subject.object else { return ledger.versions(&all).await };
     let mut versions = Vec::new();
     if subject.namespace.is_some() {
         // Search by name only, to include an autoscaler or service with the workload's name.
@@ -354,7 +367,7 @@ async fn read_requests(
     dependencies: &Dependencies,
 ) -> Result<Vec<Request>, LedgerError> {
     let mut targets = Vec::new();
-    if let Some((kind, name)) = &subject.object {
+    if let Some(TimelineObject { kind, name }) = &subject.object {
         targets.push(subject.target(kind, name).key());
         targets.extend(dependencies.config_maps.iter().map(|name| subject.target("ConfigMap", name).key()));
         targets.extend(dependencies.nodes.iter().map(|name| subject.target("Node", name).key()));
@@ -410,7 +423,7 @@ fn version_line(subject: &TimelineSubject, version: &ObjectVersion) -> TimelineL
     TimelineLine {
         by: Some(version.manager.clone()).filter(|manager| !manager.is_empty()),
         link: address::target(&target).filter(|_| !is_subject),
-        read: Some(target.clone()),
+        object: Some(target.clone()),
         ..TimelineLine::new(version.at, text, Access::describe(&target).into())
     }
 }
@@ -436,9 +449,9 @@ async fn read_symptoms(
     let mut found: Vec<TimelineLine> =
         incidents.iter().flat_map(|(incident, _)| incident_lines(incident)).collect();
     // Skip the events of nodes, which `read_changes` returns.
-    if subject.object.as_ref().is_none_or(|(kind, _)| kind != "Node") {
+    if subject.object.as_ref().is_none_or(|object| object.kind != "Node") {
         let search = EventSearch {
-            object: subject.object.clone(),
+            object: subject.object.clone().map(|object| (object.kind, object.name)),
             ..important_events(subject, subject.namespace.as_deref(), since)
         };
         found.extend(event_lines(ledger.cluster_events(&search).await?));
@@ -453,7 +466,7 @@ async fn read_new_messages(
     subject: &TimelineSubject,
     since: Timestamp,
 ) -> Result<Vec<TimelineLine>, LedgerError> {
-    let (Some(namespace), Some((kind, name))) = (&subject.namespace, &subject.object) else {
+    let (Some(namespace), Some(TimelineObject { kind, name })) = (&subject.namespace, &subject.object) else {
         return Ok(Vec::new());
     };
     let cluster = subject.cluster.clone();
@@ -461,7 +474,7 @@ async fn read_new_messages(
     let access = Access { query: LOGS_QUERY.into(), cluster, scope: Scope::of(Some(namespace)) };
     let line = |message: &LogMessage| TimelineLine {
         tone: if message.is_error { Tone::Bad } else { Tone::Neutral },
-        read: Some(subject.target(kind, name)),
+        object: Some(subject.target(kind, name)),
         ..TimelineLine::new(
             message.first,
             format!("New log message: {}", message.text),
@@ -484,6 +497,7 @@ fn request_line(listed: &ListedRequest, at: Timestamp) -> TimelineLine {
     let (request, status) = (&listed.request, listed.status.to_lowercase());
     let person = request.ask.person.to_string();
     let is_pending = matches!(request.state, RequestState::Awaiting | RequestState::Approved);
+    let is_running = matches!(request.state, RequestState::Running | RequestState::Verifying);
     // Say "requested by", because a bare name after "needs 1 approval" would look like the
     // approver.
     let (state, by) =
@@ -494,6 +508,7 @@ fn request_line(listed: &ListedRequest, at: Timestamp) -> TimelineLine {
         link: Some(format!("/requests/{}", request.id)),
         request: Some(request.id),
         is_pending,
+        without_progress: is_running.then(|| draw::title(request)),
         ..TimelineLine::new(at, format!("{}: {state}", draw::title(request)), Guard::request(request))
     }
 }
@@ -532,7 +547,7 @@ fn event_lines(events: Vec<ClusterEvent>) -> Vec<TimelineLine> {
         TimelineLine {
             tone: if event.warning { Tone::Bad } else { Tone::Neutral },
             link: address::object(&cluster, namespace.as_deref(), &kind, &name),
-            read: Some(Target { cluster, namespace, kind: "Event".into(), name: String::new(), uid: None }),
+            object: Some(Target { cluster, namespace, kind: "Event".into(), name: String::new(), uid: None }),
             ..TimelineLine::new(event.last, text, access.into())
         }
     };

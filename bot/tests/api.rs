@@ -313,6 +313,7 @@ async fn a_request_can_be_found_read_and_voted_on() {
     );
     let (status, problem) = vote("bob", json!({"verdict": "deny", "reason": "x".repeat(5_000)})).await;
     assert_eq!(status, StatusCode::BAD_REQUEST, "Petrel keeps reasons for ever: {problem}");
+    assert!(problem.to_string().contains("at most 4000 characters"), "{problem}");
     let (status, problem) = vote("bob", json!({"verdict": "perhaps"})).await;
     assert!(status.is_client_error() && problem["detail"].as_str().unwrap().contains("approve"), "{problem}");
     let (status, approved) =

@@ -28,7 +28,7 @@ async fn an_allowed_restart_runs_and_its_card_shows_the_progress() {
     assert_eq!(env.post("ann", "restart deploy/checkout --why 'stale connections'").await, None);
     let card = env.card("ops", "Succeeded").await;
     assert!(card.cluster.is_some_and(|cluster| cluster.name == "prod-eu" && cluster.production));
-    assert!(card.steps.iter().all(|step| step.state == "done"), "{:?}", card.steps);
+    assert!(card.steps.iter().all(|step| step.state == bot::cards::StepLineState::Done), "{:?}", card.steps);
     assert!(card.fields.contains(&("Why".into(), "stale connections".into())));
 }
 
@@ -66,7 +66,7 @@ async fn a_typed_denial_ends_a_request_and_details_are_private() {
     let card = env.ask(&format!("scale deploy/checkout {}", before + 1)).await;
     let details = env.click("eve", "details", &card).await.expect("a private answer");
     assert!(details.contains("rule \"the rest needs one\"") && details.contains("Undo"), "{details}");
-    let id = card.request.unwrap().short();
+    let id = card.subject.unwrap().as_request().short();
     let bare = env.post("bob", "approve").await.expect("a private answer");
     assert!(bare.contains(&format!("`approve {id}`: Scale ")), "{bare}");
     assert!(!env.post("eve", "approve").await.expect("a private answer").contains(&id), "she may not vote");
@@ -105,7 +105,7 @@ async fn a_missing_reason_is_named_together_with_the_command() {
 async fn the_answer_to_a_change_names_a_request_that_already_waits_for_its_target() {
     let policy = POLICY.replace("action = \"*\", ", "action = \"*\", needs_why = true, ");
     let env = Environment::under(&policy, "chat_earlier", ROOM).await;
-    let first = env.ask("scale deploy/checkout 7 --why sale").await.request.unwrap();
+    let first = env.ask("scale deploy/checkout 7 --why sale").await.subject.unwrap().as_request();
     let same = env.post("bob", "scale deploy/checkout 7").await.expect("a private answer");
     assert!(same.starts_with("This is already requested") && same.contains("you can approve it"), "{same}");
 
@@ -125,6 +125,9 @@ async fn the_answer_to_a_change_names_a_request_that_already_waits_for_its_targe
     assert_eq!(card.guard.past, card.guard.needs);
     let guarded = card.without(bot::access::GuardedPart::Past);
     assert_eq!(shown(&guarded), (false, false), "for an approver who may not describe the target");
+
+    let third = env.post("bob", "scale deploy/checkout 8").await.expect("a private answer");
+    assert!(names_first(&third), "bob cannot approve his own, newer request: {third}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -401,7 +404,7 @@ async fn a_list_says_that_it_leaves_out_older_requests() {
 async fn requests_appear_in_lists_in_details_and_in_the_history_of_their_target() {
     let env = Environment::new("chat_lists").await;
     let card = env.ask("scale deploy/checkout +1").await;
-    let id = card.request.unwrap();
+    let id = card.subject.unwrap().as_request();
     for line in ["requests".to_string(), format!("request {}", id.short()), "history deploy/checkout".into()]
     {
         assert_eq!(env.post("eve", &line).await, None, "{line}");

@@ -1,7 +1,7 @@
 //! Tests the card of a request in each state.
 
 use actions::policy::Scope;
-use bot::cards::{Card, draw};
+use bot::cards::{Card, News, draw};
 use heal::{
     event::Fingerprint,
     incident::{End, Handling, Incident, RuleExecution, Task},
@@ -282,8 +282,7 @@ states! {
         verifying().cancel(&"api:b".parse().unwrap(), Some(&ledger::Person("bob".into())), Some("wrong shop"), at(80)).unwrap(),
         Phase::Verify, Some("4 of 6 pods ready"), &[(Phase::Act, StepState::Done)]);
     succeeded: with_run(verifying().end(Ended::Succeeded, at(100)).unwrap(), Phase::Done, None, &[(Phase::Act, StepState::Done)]);
-    refused: view(request(ask(), Decision::Refuse {
-        rule: "freeze".into(), reason: "Production is frozen until Monday 08:00; use break-glass in an emergency.".into() }));
+    refused: view(request(ask(), Decision::refuse("freeze".into(), "Production is frozen until Monday 08:00; use break-glass in an emergency.".into())));
     denied: RequestView {
         votes: vec![vote("bob", Verdict::Deny, Some("not during the sale"))],
         ..view(request(ask(), needs(1, false)).vote(&[], &vote("bob", Verdict::Deny, Some("not during the sale"))).unwrap())
@@ -403,7 +402,7 @@ fn the_result_of_a_fix_is_separate_from_the_incident_because_fewer_people_may_re
     assert_eq!(card.text.as_deref(), Some("No more automatic fixes."));
     let reason = ("Why fixes stopped".to_string(), "Restore the previous state: shop/web:1".to_string());
     assert!(card.fields.contains(&reason), "{:?}", card.fields);
-    assert_eq!(card.fields[..card.points()], [reason], "rooms do not fold the reason");
+    assert_eq!(card.fields[..card.key_field_count()], [reason], "rooms do not fold the reason");
 }
 
 #[test]
@@ -429,6 +428,7 @@ fn an_incident_says_that_its_fix_was_denied() {
     let denied = request(ask(), needs(1, false)).vote(&[], &denial).unwrap();
     let card = incident_with_fix(denied, Some("denied by bob: not during the sale"));
     assert!(card.steps[0].text.ends_with(": denied, nothing was changed"), "{:?}", card.steps);
+    assert_eq!(card.steps[0].state, bot::cards::StepLineState::NotRun);
 }
 
 #[test]
@@ -441,18 +441,26 @@ fn the_title_of_a_result_has_no_reason_because_everybody_in_a_room_reads_it() {
 }
 
 #[test]
-fn the_parts_of_a_result_can_be_read_from_its_card() {
+fn the_news_of_a_result_has_neither_approvers_nor_the_reason() {
     let waiting = || request(ask(), needs(1, false));
     let denied = waiting().vote(&[], &vote("bob", Verdict::Deny, Some("no: not now"))).unwrap();
     let mut done = view(Request { state: RequestState::Succeeded, ..waiting() });
     done.votes.push(vote("bob", Verdict::Approve, None));
     let change = draw::title(&waiting());
-    for (ended, result, denial) in
-        [(view(denied), "denied by bob", Some("no: not now")), (done, "done", None)]
-    {
-        let line = draw::result(&ended, &labels());
-        assert_eq!(draw::line_parts(&line), Some(draw::LineParts { change: &change, result, denial }));
+    for (ended, result, is_denial) in [(view(denied), "denied by bob", true), (done, "done", false)] {
+        let news = News::Update { change: change.clone(), result: result.into(), is_denial };
+        assert_eq!(draw::result(&ended, &labels()).news, Some(news));
     }
+}
+
+#[test]
+fn only_the_own_card_of_a_break_glass_request_with_a_run_is_news() {
+    let mut running = with_run(started(), Phase::Act, None, &[]);
+    assert_eq!(card(&running).news, None);
+    running.request.ask.break_glass = true;
+    assert!(matches!(card(&running).news, Some(News::BreakGlass { .. })));
+    assert_eq!(draw::alarm(&running, &labels(), at(60)).news, None);
+    assert_eq!(card(&RequestView { run: None, ..running }).news, None);
 }
 
 #[test]
@@ -469,7 +477,9 @@ fn a_rollback_does_not_look_like_a_new_release() {
     request.plan.diff = "-  image: shop/checkout:3.1.0\n+  image: shop/checkout:3.0.7\n".into();
     assert_eq!(card(&view(request.clone())).title, "Roll back checkout 3.1.0 → 3.0.7");
     request.ask.action = "set-image".into();
-    assert_eq!(card(&view(request)).title, "Update checkout 3.1.0 → 3.0.7");
+    assert_eq!(card(&view(request.clone())).title, "Update checkout 3.1.0 → 3.0.7");
+    request.ask.parameters = json!({"for_s": 45});
+    assert_eq!(draw::title(&request), "Update checkout 3.1.0 → 3.0.7, for 45s");
 }
 
 #[test]
@@ -481,12 +491,12 @@ fn a_rollback_says_why_its_risk_is_high() {
 }
 
 #[test]
-fn the_request_of_a_healing_rule_says_that_petrel_proposed_it() {
+fn the_request_of_a_healing_rule_names_petrel_and_the_rule() {
     let healing_rule = Some("bad release".into());
     let ask =
         Ask { actor: "alert:Sick".parse().unwrap(), person: Person("healer".into()), healing_rule, ..ask() };
     let requester = draw::requester(&request(ask, needs(1, false)));
-    assert_eq!(requester, "healer: Petrel proposed this by its rule “bad release”");
+    assert_eq!(requester, "Petrel (healing rule “bad release”)");
 }
 
 #[test]
@@ -503,7 +513,8 @@ fn the_card_of_a_failed_verification_first_says_that_pods_were_already_failing()
 fn an_approver_first_sees_when_why_and_for_whom() {
     let ask = Ask { not_before: Some(at(7200)), ..ask() };
     let card = card(&view(request(ask, needs(1, false))));
-    let first: Vec<&str> = card.fields[..card.points()].iter().map(|(label, _)| label.as_str()).collect();
+    let first: Vec<&str> =
+        card.fields[..card.key_field_count()].iter().map(|(label, _)| label.as_str()).collect();
     assert_eq!(first, ["Impact", "Warning", "Starts", "Why", "Requested by"]);
 }
 

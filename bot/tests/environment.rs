@@ -135,7 +135,7 @@ impl Drop for Environment {
 
 /// Whether a card is a line about the result of a request or incident.
 pub fn is_result(card: &Card) -> bool {
-    card.is_line() && card.request.is_none()
+    card.is_line() && card.subject.is_none()
 }
 
 pub fn actor(name: &str) -> Actor {
@@ -188,7 +188,7 @@ impl Environment {
     pub async fn click(&self, who: &str, button: &str, card: &Card) -> Option<String> {
         let event = ChatEvent::Click {
             button: button.into(),
-            request: card.request.unwrap(),
+            subject: card.subject.unwrap(),
             digest: card.digest.clone().unwrap(),
             reason: Some("because".into()),
             typed: None,

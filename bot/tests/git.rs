@@ -145,14 +145,17 @@ async fn merge(host: &str) {
         (repository.proposed.clone().unwrap(), repository.text.clone().unwrap())
     };
     assert_eq!(proposed, MANIFEST.replace("replicas: 3", "replicas: 6"));
-    assert!(text.contains(&format!("/requests/{}", card.request.unwrap())), "{text}");
+    assert!(text.contains(&format!("/requests/{}", card.subject.unwrap().as_request())), "{text}");
     let card = env.card("ops", "Succeeded").await;
     assert!(
         card.fields.contains(&("Pull request".into(), "https://git.example/7 (merged)".into())),
         "{card:#?}"
     );
     assert_eq!(env.replicas(), 6, "the manifests have this number now");
-    let said = env.post("ann", &format!("pull-request {}", card.request.unwrap().short())).await.unwrap();
+    let said = env
+        .post("ann", &format!("pull-request {}", card.subject.unwrap().as_request().short()))
+        .await
+        .unwrap();
     assert!(said.contains("The pull request was merged"), "{said}");
 
     // A merge counts only if it comes from this repository and goes into the request's branch. A

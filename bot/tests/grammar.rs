@@ -237,6 +237,7 @@ fn habits_from_other_tools_get_advice() {
         ("resolve 90704eaa", "An incident ends by itself"),
         ("Close 90704eaa", "`silence ID`"),
         ("delete deploy checkout", "Petrel has no general `delete`"),
+        ("status", "`clusters` shows"),
         ("health", "Did you mean `incidents`?"),
         ("list clusters", "Did you mean `clusters`?"),
         ("ls pods -n shop -c prod-eu", "Did you mean `get pods -n shop -c prod-eu`?"),
@@ -262,6 +263,7 @@ fn habits_from_other_tools_get_advice() {
     ] {
         assert!(wrong(line).contains(advice), "{line}: {}", wrong(line));
     }
+    assert!(!wrong("get pods -n shop | grep pay").contains("too many"));
 }
 
 #[test]

@@ -224,7 +224,7 @@ async fn a_model_finds_a_cause_and_asks_others_for_a_change_in_the_name_of_its_p
     let requester = request.fields.iter().find(|(label, _)| label == "Requested by").unwrap();
     assert_eq!(requester.1, "ann, asked through the model acme/small-1");
     let vote = async |person: &str| {
-        let (request, actor) = (request.request.unwrap(), actor(person));
+        let (request, actor) = (request.subject.unwrap().as_request(), actor(person));
         let ballot =
             Ballot { request, actor, verdict: Verdict::Approve, digest: None, reason: None, typed: None };
         env.app.gate.vote(&ballot, Timestamp::now()).await.unwrap()

@@ -146,7 +146,9 @@ async fn nobody_acts_as_somebody_else() {
         async |user: &str, object: Value, old: Value| cluster.admit(user, object, old).await.unwrap_err();
     let mut forged = more_replicas("forged");
     forged["spec"]["requestedBy"] = "ann@example.org".into();
-    assert!(refused("eve", forged.clone(), Value::Null).await.contains("do not know kubernetes:prod-eu:eve"));
+    assert!(
+        refused("eve", forged.clone(), Value::Null).await.contains("does not know kubernetes:prod-eu:eve")
+    );
     let signed = cluster.admit("ann@example.org", more_replicas("signed"), Value::Null).await.unwrap();
     let mut changed = signed.clone();
     changed["spec"]["action"]["scale"]["replicas"] = 70.into();

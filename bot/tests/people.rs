@@ -48,7 +48,7 @@ async fn the_code_of_a_mistyped_command_is_not_stored() {
 async fn a_linked_identity_is_the_same_person_and_has_no_second_vote() {
     let env = Environment::new("people_link").await;
     let stranger = types(&env, NEW, "whoami").await;
-    assert!(stranger.contains("I do not know") && stranger.contains("people link"), "{stranger}");
+    assert!(stranger.contains("Petrel does not know") && stranger.contains("people link"), "{stranger}");
     let code = code(&env, "console:bob").await;
     let linked = types(&env, NEW, &format!("People link {}.", code.to_lowercase())).await;
     assert!(linked.contains("You are bob in this chat"), "{linked}");
@@ -60,7 +60,7 @@ async fn a_linked_identity_is_the_same_person_and_has_no_second_vote() {
 
     // Two identities of the same person count as one voter.
     let card = env.ask("scale deploy/checkout 9").await;
-    let id = card.request.unwrap();
+    let id = card.subject.unwrap().as_request();
     assert!(types(&env, NEW, &format!("approve {id}")).await.contains("approved"));
     let again = types(&env, "console:bob", &format!("approve {id}")).await;
     assert!(!again.is_empty(), "bob has voted");
@@ -77,7 +77,7 @@ async fn a_linked_identity_is_the_same_person_and_has_no_second_vote() {
 
     let unlinked = types(&env, "console:bob", &format!("people unlink {NEW}")).await;
     assert!(unlinked.contains("was unlinked"), "{unlinked}");
-    assert!(types(&env, NEW, "whoami").await.contains("I do not know"));
+    assert!(types(&env, NEW, "whoami").await.contains("Petrel does not know"));
     let kinds: Vec<String> = env.records("people.").await.into_iter().rev().map(|entry| entry.kind).collect();
     assert_eq!(kinds, ["people.offered", "people.linked", "people.unlinked"]);
 }
@@ -121,7 +121,7 @@ async fn a_stolen_code_is_noticed_links_no_further_identities_and_is_undone_with
     let out = types(&env, thief, "people unlink console:bob").await;
     assert!(out.contains("is in the policy file"), "{out}");
     types(&env, "slack:T1:UBOB", &format!("people unlink {thief}")).await;
-    assert!(types(&env, thief, "get pods -n shop -c prod-eu").await.contains("I do not know"));
+    assert!(types(&env, thief, "get pods -n shop -c prod-eu").await.contains("Petrel does not know"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -147,7 +147,7 @@ async fn the_policy_file_overrides_links() {
     assert!(ledger.offer_link(&gone, &[2; 32], SignedDuration::from_mins(1), now).await.unwrap());
     let theirs: Actor = NEW.parse().unwrap();
     assert!(matches!(ledger.redeem_link(&[2; 32], &theirs, now).await.unwrap(), Redeemed::Linked(_)));
-    assert!(types(&env, NEW, "whoami").await.contains("I do not know"));
+    assert!(types(&env, NEW, "whoami").await.contains("Petrel does not know"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -196,7 +196,7 @@ async fn tokens_and_machines_cannot_link_and_cannot_be_linked() {
     let code = code(&env, "console:bob").await;
     let stolen = types(&env, "api:stolen", &format!("people link {code}")).await;
     assert!(stolen.contains("Only identities of a chat can be linked"), "{stolen}");
-    assert!(types(&env, "api:stolen", "whoami").await.contains("I do not know"));
+    assert!(types(&env, "api:stolen", "whoami").await.contains("Petrel does not know"));
     assert_eq!(env.app.ledger.links(&Person("bob".into())).await.unwrap(), []);
 }
 

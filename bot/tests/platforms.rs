@@ -222,7 +222,7 @@ async fn a_room_without_a_command_shows_no_button_for_it() {
     let (env, platform) = environment("doors_buttons", "").await;
     assert_eq!(env.post("ann", "scale deploy/checkout 9").await, None);
     let card = platform.status("slack:T1:C1", "Needs 1 approval").await;
-    let id = card.request.unwrap();
+    let id = card.subject.unwrap().as_request();
     env.app.ledger.show(id, &Place("slack:T1:C2".into())).await.unwrap();
     let shown = platform.status("slack:T1:C2", "Needs 1 approval").await;
     let offered: Vec<&str> = shown.buttons.iter().map(|button| button.id.as_str()).collect();
@@ -231,7 +231,7 @@ async fn a_room_without_a_command_shows_no_button_for_it() {
 
     let click = |button: &str| ChatEvent::Click {
         button: button.into(),
-        request: id,
+        subject: card.subject.unwrap(),
         digest: card.digest.clone().unwrap(),
         reason: Some("because".into()),
         typed: None,
@@ -253,7 +253,7 @@ async fn a_reason_with_a_nul_character_is_accepted() {
     let card = platform.status("slack:T1:C1", "Needs 1 approval").await;
     let event = ChatEvent::Click {
         button: "deny".into(),
-        request: card.request.unwrap(),
+        subject: card.subject.unwrap(),
         digest: card.digest.unwrap(),
         reason: Some("no\0way".into()),
         typed: Some("\0".into()),
@@ -270,7 +270,7 @@ async fn an_empty_command_lists_what_waits_for_the_person() {
     assert_eq!(nothing.title, "Nothing is waiting for you");
     assert_eq!(env.post("ann", "scale deploy/checkout 9").await, None);
     let card = platform.status("slack:T1:C1", "Needs 1 approval").await;
-    let id = card.request.unwrap();
+    let id = card.subject.unwrap().as_request();
     let waiting = env.event("slack:T1:UBOB", "slack:T1:C1", typed("")).await.unwrap();
     assert_eq!(waiting.title, "1 request needs your approval");
     let table = waiting.table.unwrap();

@@ -85,7 +85,7 @@ async fn a_runbook_in_the_folder_is_a_command_that_is_approved_and_runs() {
 async fn own_card(env: &Environment, status: &str) -> Card {
     eventually(&format!("the request's card in {status}"), async || {
         let mut cards = env.cards("ops", "ann").await.into_iter();
-        cards.find(|card| card.request.is_some() && card.status.as_deref() == Some(status))
+        cards.find(|card| card.subject.is_some() && card.status.as_deref() == Some(status))
     })
     .await
 }

@@ -96,7 +96,7 @@ async fn a_schedule_keeps_one_card_with_its_newest_proposal() {
     nightly.env.scale_by_hand(replicas + 1);
     nightly.next().await;
     let second = nightly.card_from(replicas + 1).await;
-    assert_ne!(first.request, second.request);
+    assert_ne!(first.subject, second.subject);
     // Petrel cancels the old request a moment after it has changed the card.
     let both = [RequestState::Awaiting, RequestState::Cancelled];
     eventually("the end of the old request", async || nightly.states().await == both).await;

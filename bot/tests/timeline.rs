@@ -139,8 +139,8 @@ async fn an_incident_shows_a_manual_fix_from_its_request_to_its_result() {
     assert_eq!(env.post("ann", "scale deploy/checkout +1").await, None);
     let fix = env.titled("ops", "ann", "Scale").await;
     let waiting = page().await;
-    assert!(waiting.contains(&format!(r#"id="r-{}""#, fix.request.unwrap())), "{waiting}");
-    let request = ann.get(&format!("/requests/{}", fix.request.unwrap())).await.text;
+    assert!(waiting.contains(&format!(r#"id="r-{}""#, fix.subject.unwrap().as_request())), "{waiting}");
+    let request = ann.get(&format!("/requests/{}", fix.subject.unwrap().as_request())).await.text;
     assert!(request.contains(&format!(r#"href="/incidents/{id}">Show incident"#)), "{request}");
     let workload = ann.get("/clusters/prod-eu/shop/deployment/checkout").await.text;
     let place = |text: &str| workload.find(text).expect(&workload);
@@ -155,7 +155,8 @@ async fn an_incident_shows_a_manual_fix_from_its_request_to_its_result() {
     assert_eq!(env.click("bob", "approve", &fix).await, None);
     env.result("ops").await;
     assert_eq!(env.post("ann", "pause deploy/checkout").await, None);
-    let unapproved = format!(r#"id="r-{}""#, env.titled("ops", "ann", "Pause").await.request.unwrap());
+    let unapproved =
+        format!(r#"id="r-{}""#, env.titled("ops", "ann", "Pause").await.subject.unwrap().as_request());
     assert!(page().await.contains(&unapproved));
     env.report_sick("resolved").await;
     let card = eventually("the end of the incident", async || {

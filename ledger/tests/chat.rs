@@ -3,8 +3,8 @@
 use crate::support::{connect, eventually, fresh, owner, typed};
 use jiff::Timestamp;
 use ledger::{
-    Actor, Arrival, CardSubject, ChatEvent, Delivery, GatewaySession, Ledger, Place, RequestId, Take, Wake,
-    private::test_database,
+    Actor, Arrival, CardSubject, ChatEvent, Delivery, GatewaySession, Ledger, Place, RequestId, SubjectId,
+    Take, Wake, private::test_database,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -139,7 +139,7 @@ async fn an_event_whose_handler_died_is_taken_over_oldest_first() {
     let now = Timestamp::from_microsecond(Timestamp::now().as_microsecond()).unwrap();
     let click = ChatEvent::Click {
         button: "approve".into(),
-        request: RequestId::new(),
+        subject: SubjectId::new(),
         digest: "ab".into(),
         reason: Some("ok".into()),
         typed: None,

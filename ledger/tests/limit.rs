@@ -41,7 +41,7 @@ async fn simultaneous_requests_and_votes_do_not_exceed_a_limit() {
                 Ok(())
             }
             Stored::LimitReached(full) => {
-                assert_eq!(full, LimitReached { limit: limits[0].clone(), at_work: 4 });
+                assert_eq!(full, LimitReached { limit: limits[0].clone(), running: 4 });
                 Err(())
             }
             other => panic!("{other:?}"),
@@ -97,7 +97,7 @@ async fn each_limit_counts_what_it_names() {
 
 /// Runs that started while another run was waiting count towards the limit of the waiting run.
 #[tokio::test]
-async fn a_run_that_has_waited_comes_after_those_at_work() {
+async fn a_run_that_has_waited_comes_after_the_running_ones() {
     let (ledger, _) = fresh("ceilingwaited").await;
     submitted(&ledger, "checkout", allow()).await;
     let first = claimed(&ledger, "w1", LEASE).await;

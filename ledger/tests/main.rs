@@ -2,6 +2,7 @@
 
 mod chat;
 mod cluster_event;
+mod encrypted_plan;
 mod healing;
 mod hostile;
 mod hostile_healing;
@@ -26,4 +27,3 @@ mod support;
 mod tamper;
 mod upgrade;
 mod waiting;
-mod whole_plan;

@@ -21,9 +21,7 @@ async fn kinds(sql: &sqlx::PgPool, id: RequestId) -> Vec<String> {
 #[tokio::test]
 async fn a_stored_request_is_read_back_unchanged() {
     let (ledger, _) = fresh("comesback").await;
-    for decision in
-        [allow(), needs(2), Decision::Refuse { rule: "default".into(), reason: "no rule allows it".into() }]
-    {
+    for decision in [allow(), needs(2), Decision::refuse("default".into(), "no rule allows it".into())] {
         let request = submitted(&ledger, "checkout", decision).await;
         let view = ledger.view(request.id).await.unwrap().unwrap();
         assert_eq!(view.request, request);

@@ -323,7 +323,7 @@ async fn the_refusal_of_a_new_plan_is_news_for_those_who_approved_the_old_one() 
     cast(&ledger, waits.id, &vote(&waits, "bob")).await.unwrap();
     let claim = ledger.claim_runs("w", LONG, 1, at(2)).await.unwrap().pop().unwrap();
     let anew = Plan { diff: "another".into(), ..plan("waits") };
-    let refuse = Decision::Refuse { rule: "night".into(), reason: "Not at night.".into() };
+    let refuse = Decision::refuse("night".into(), "Not at night.".into());
     let replan = Replan { plan: &anew, shown: &shown(&anew), decision: &refuse, policy: "p" };
     ledger.replan(&claim.fence, replan, &[], at(3)).await.unwrap();
     assert!(notices(&ledger, &waits).await.contains(&(2, Notice::Result)));

@@ -387,7 +387,7 @@ async fn a_new_plan_runs_at_once_only_below_the_limits_and_does_not_count_itself
     let moved = Plan { diff: "another".into(), ..plan("checkout") };
     let below = async |at_once| replan(&ledger, &claim, &moved, &allow(), &limit(at_once), 3).await;
     let Replanned::LimitReached(full) = below(1).await else { panic!("there is room") };
-    assert_eq!((full.limit.at_once, full.at_work), (1, 1));
+    assert_eq!((full.limit.at_once, full.running), (1, 1));
     let stands = ledger.view(request.id).await.unwrap().unwrap().request;
     assert_eq!((stands.state, stands.revision), (RequestState::Running, 1), "nothing is stored");
     let again = stored(below(2).await);

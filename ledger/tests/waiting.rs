@@ -49,7 +49,7 @@ async fn a_waiting_request_is_released_once_and_below_the_limits() {
     let below =
         |at_once| Start::Below(vec![ConcurrencyLimit { cap: "few".into(), each: Share::Cluster, at_once }]);
     let full = ledger.reconsider(request.id, &below(1), at(3)).await.unwrap().unwrap();
-    assert_eq!(full.at_work, 1);
+    assert_eq!(full.running, 1);
     assert_eq!(ledger.waiting(None).await.unwrap().len(), 1);
     assert_eq!(ledger.reconsider(request.id, &below(2), at(10_000)).await.unwrap(), None);
     assert_eq!(

@@ -69,6 +69,16 @@ fn one(object: &mut Value, path: &[&str], value: Value) {
     }
 }
 
+/// Removes these fields below `path` if they are empty maps or lists, like Go's `omitempty`.
+fn omit_empty(object: &mut Value, path: &[&str], fields: &[&str]) {
+    for field in fields {
+        let path: Vec<&str> = path.iter().copied().chain([*field]).collect();
+        if [json!({}), json!([])].contains(at(object, &path)) {
+            object::remove(object, &path);
+        }
+    }
+}
+
 fn deployment(new: &mut Value) {
     one(new, &["spec", "replicas"], json!(1));
     one(new, &["spec", "strategy", "type"], json!("RollingUpdate"));
@@ -174,6 +184,8 @@ fn secret(new: &mut Value) {
 }
 
 fn template(object: &mut Value, path: &[&str]) {
+    let metadata: Vec<&str> = path.iter().copied().chain(["metadata"]).collect();
+    omit_empty(object, &metadata, &["labels", "annotations"]);
     let spec: Vec<&str> = path.iter().copied().chain(["spec"]).collect();
     if at(object, &spec).is_object() {
         pod_spec(object, &spec);
@@ -181,6 +193,17 @@ fn template(object: &mut Value, path: &[&str]) {
 }
 
 fn pod_spec(object: &mut Value, path: &[&str]) {
+    let collections = [
+        "nodeSelector",
+        "initContainers",
+        "ephemeralContainers",
+        "volumes",
+        "imagePullSecrets",
+        "resourceClaims",
+        "hostAliases",
+        "topologySpreadConstraints",
+    ];
+    omit_empty(object, path, &collections);
     let mut spec = at(object, path).clone();
     for (field, value) in [
         ("restartPolicy", json!("Always")),
@@ -216,6 +239,8 @@ fn fill_container(container: &mut Value) {
     if !container.is_object() {
         return;
     }
+    omit_empty(container, &[], &["env", "ports", "volumeMounts", "volumeDevices"]);
+    omit_empty(container, &["resources"], &["limits", "requests"]);
     let image = text(container, &["image"]).to_owned();
     let tag = image.rsplit('/').next().unwrap_or("").split_once(':').map_or("latest", |(_, tag)| tag);
     let pull = if tag == "latest" && !image.contains('@') { "Always" } else { "IfNotPresent" };

@@ -178,22 +178,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     undo.reverse();
     let is_new = |change: &&ObjectChange| change.before.is_none();
     let new = changes.iter().filter(is_new).count();
-    let replaces_pods = |ObjectChange { before, after, .. }: &ObjectChange| {
-        let differs =
-            |at: &str| before.as_ref().is_some_and(|before| before.pointer(at) != after.pointer(at));
-        let pods = ["/spec/template", "/spec/jobTemplate", "/spec/containers", "/spec/initContainers"];
-        // For pods with access to their node, treat every change of the spec as dangerous, even a
-        // new schedule of a CronJob.
-        pods.into_iter().any(differs) || differs("/spec") && !node_access(after).is_empty()
+    let risk = if blast.with_person.is_some() || changes.iter().any(is_high_risk) {
+        Risk::High
+    } else {
+        Risk::Medium
     };
-    let is_high = |change: &ObjectChange| {
-        POWERFUL.contains(&change.object.kind.as_str())
-            || replaces_pods(change)
-            || change.before.as_ref().is_some_and(|before| scales_to_zero(before, &change.after))
-            || !new_privileges(change).is_empty()
-    };
-    let risk =
-        if blast.with_person.is_some() || changes.iter().any(is_high) { Risk::High } else { Risk::Medium };
     blast.notes.extend(changes.iter().flat_map(new_privileges));
     blast.facts.push((BlastRadius::OBJECTS.into(), format!("{new} new, {} changed", changes.len() - new)));
     Ok(Plan {
@@ -207,6 +196,21 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         verify,
         ..context.blank_plan(summary(&changes))
     })
+}
+
+fn is_high_risk(change: &ObjectChange) -> bool {
+    POWERFUL.contains(&change.object.kind.as_str())
+        || replaces_pods(change)
+        || change.before.as_ref().is_some_and(|before| scales_to_zero(before, &change.after))
+        || !new_privileges(change).is_empty()
+}
+
+fn replaces_pods(ObjectChange { before, after, .. }: &ObjectChange) -> bool {
+    let differs = |at: &str| before.as_ref().is_some_and(|before| before.pointer(at) != after.pointer(at));
+    let pods = ["/spec/template", "/spec/jobTemplate", "/spec/containers", "/spec/initContainers"];
+    // For pods with access to their node, treat every change of the spec as dangerous, even a
+    // new schedule of a CronJob.
+    pods.into_iter().any(differs) || differs("/spec") && !node_access(after).is_empty()
 }
 
 /// Whether a change removes all replicas of an object that has some.
@@ -311,7 +315,7 @@ async fn attempt(
     object.uid = Some(text(&before, "/metadata/uid"));
     let mut trial = body.clone();
     trial["metadata"]["resourceVersion"] = before["metadata"]["resourceVersion"].clone();
-    let after = context.cluster.patch(&object, PatchKind::Apply, &trial, true).await?;
+    let after = context.cluster.try_patch(&object, PatchKind::Apply, &trial).await?;
     let is_same = configured(&before) == configured(&after);
     Ok((!is_same).then_some(ObjectChange { object, before: Some(before), after, body }))
 }

@@ -4,6 +4,9 @@ use crate::objects::keep_secret_names;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
+/// The maps in a pod template whose keys users choose.
+const MAPS: [&str; 5] = ["labels", "annotations", "limits", "requests", "nodeSelector"];
+
 /// Returns the merge patch (RFC 7386) from `from` to `to`. Returns `{}` if both are equal.
 pub fn merge_patch(from: &Value, to: &Value) -> Value {
     let (Value::Object(from), Value::Object(to)) = (from, to) else { return to.clone() };
@@ -28,11 +31,28 @@ pub fn merge_patch(from: &Value, to: &Value) -> Value {
 
 /// Returns the strategic merge patch between two pod templates. Returns `{}` if they are equal.
 /// Lists with a merge key are patched item by item, so unchanged containers are not in the patch.
+///
+/// If a collection disappears, the patch removes each member. So members that others add stay (G7).
+/// A struct is removed as a whole, because an empty one is invalid or changes the template's hash.
 pub fn strategic_patch(from: &Value, to: &Value) -> Value {
     let (Value::Object(from), Value::Object(to)) = (from, to) else { return to.clone() };
     let mut patch = Map::new();
-    for key in from.keys().filter(|key| !to.contains_key(*key)) {
-        patch.insert(key.clone(), Value::Null);
+    // The API server always stores `metadata`, and `resources` of a container. In a pod's spec,
+    // `resources` is an optional struct.
+    let is_parent = |key: &str| key == "metadata" || (key == "resources" && !from.contains_key("containers"));
+    for (key, old) in from.iter().filter(|(key, _)| !to.contains_key(*key)) {
+        match (old, merge_key(key)) {
+            _ if is_empty_collection(key, old) => {}
+            (Value::Array(old), Some(merge_key)) if are_unique(old, merge_key) => {
+                list_patch(key, merge_key, old, &[], &mut patch)
+            }
+            (Value::Object(_), _) if MAPS.contains(&key.as_str()) || is_parent(key) => {
+                patch.insert(key.clone(), strategic_patch(old, &json!({})));
+            }
+            _ => {
+                patch.insert(key.clone(), Value::Null);
+            }
+        }
     }
     for (key, new) in to {
         match (from.get(key), new, merge_key(key)) {
@@ -50,6 +70,16 @@ pub fn strategic_patch(from: &Value, to: &Value) -> Value {
     }
     keep_secret_names(&mut patch, to);
     Value::Object(patch)
+}
+
+/// Returns true if a field of a pod template is an empty map, or an empty list with a merge key.
+/// The API server omits these fields.
+pub fn is_empty_collection(field: &str, value: &Value) -> bool {
+    match value {
+        Value::Object(members) => members.is_empty() && MAPS.contains(&field),
+        Value::Array(members) => members.is_empty() && merge_key(field).is_some(),
+        _ => false,
+    }
 }
 
 /// Returns the merge key of a list in a pod template (`patchMergeKey` in k8s.io/api/core/v1).
@@ -214,6 +244,22 @@ mod tests {
             json!({"spec": {"containers": [{"name": "app", "image": "a:2", "env": [{"name": "LEVEL", "$patch": "delete"}]}]}})
         );
         assert_eq!(strategic_patch(&to, &to), json!({}));
+    }
+
+    #[test]
+    fn a_collection_is_removed_by_member_and_a_struct_as_a_whole() {
+        let from = json!({"metadata": {"annotations": {"a": "1"}}, "spec": {
+            "nodeSelector": {"disk": "ssd"}, "volumes": [], "affinity": {"nodeAffinity": {}},
+            "resources": {"limits": {"cpu": "2"}},
+            "containers": [{"name": "app", "env": [{"name": "A", "value": "1"}],
+                "resources": {"limits": {"cpu": "1"}}, "livenessProbe": {"periodSeconds": 5}}]}});
+        assert_eq!(
+            strategic_patch(&from, &json!({"spec": {"containers": [{"name": "app"}]}})),
+            json!({"metadata": {"annotations": {"a": null}}, "spec": {
+                "nodeSelector": {"disk": null}, "affinity": null, "resources": null,
+                "containers": [{"name": "app", "env": [{"name": "A", "$patch": "delete"}],
+                    "resources": {"limits": {"cpu": null}}, "livenessProbe": null}]}})
+        );
     }
 
     #[test]

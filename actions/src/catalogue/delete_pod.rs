@@ -72,7 +72,7 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                 // Send an empty patch as a dry run, so that the cluster warns if it would refuse
                 // the replacement pod. Ignore errors, because deleting a pod needs no right to
                 // patch its workload.
-                let _ = subject.cluster.patch(&workload, PatchKind::Merge, &json!({}), true).await;
+                let _ = subject.cluster.try_patch(&workload, PatchKind::Merge, &json!({})).await;
                 conditions.push(Condition::RolloutComplete { object: workload });
             }
         }

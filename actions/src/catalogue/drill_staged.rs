@@ -68,7 +68,7 @@ pub(super) async fn plan(context: PlanContext<'_>, fault: Staged, within_s: u32)
     let object = ObjectRef { uid: text("/metadata/uid"), ..named };
     let change = |value: Value| json!({"metadata": {"annotations": {ANNOTATION: value}}});
     let patch = |body: Value| Step::Patch { object: object.clone(), kind: PatchKind::Merge, body };
-    let after = cluster.patch(&object, PatchKind::Merge, &change(fault.name.into()), true).await?;
+    let after = cluster.try_patch(&object, PatchKind::Merge, &change(fault.name.into())).await?;
     let summary = format!("drill {} of {KIND} {}: {}, for {within_s} s", fault.name, target.name, fault.what);
     let changed =
         Condition::Changed { object: object.clone(), pointer: POINTER.into(), from: fault.name.into() };

@@ -248,7 +248,7 @@ pub(super) async fn dry_run(subject: &LiveTarget, hpa: &Value, body: &Value) -> 
     let object = reference(subject, hpa);
     let mut sent = body.clone();
     sent["metadata"]["resourceVersion"] = text(hpa, "/metadata/resourceVersion").into();
-    let after = subject.cluster.patch(&object, PatchKind::Merge, &sent, true).await?;
+    let after = subject.cluster.try_patch(&object, PatchKind::Merge, &sent).await?;
     Ok((object, after))
 }
 

@@ -216,7 +216,7 @@ async fn amend(subject: &LiveTarget, found: &Value, fault: &Value) -> Result<Del
     let object = reference(subject.reference.namespace.clone(), name, Some(uid));
     let patch =
         |ops: Vec<Value>| Step::Patch { object: object.clone(), kind: PatchKind::Json, body: json!(ops) };
-    let after = subject.cluster.patch(&object, PatchKind::Json, &json!(ops), true).await?;
+    let after = subject.cluster.try_patch(&object, PatchKind::Json, &json!(ops)).await?;
     Ok(DelayChange {
         step: patch(ops),
         undo: patch(back),

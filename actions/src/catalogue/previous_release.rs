@@ -7,13 +7,18 @@ use super::change::merge_key;
 use super::prelude::*;
 use crate::json::items;
 use crate::objects::{PodRevision, STEP_ANNOTATION, canonical};
-use jiff::Timestamp;
-use ledger::{LedgerError, Phase, RequestFilter, RequestId, RequestState, RequestView, StepState, UndoWhen};
+use jiff::{SignedDuration, Timestamp};
+use ledger::{
+    LedgerError, Phase, RequestFilter, RequestId, RequestState, RequestView, StepRecord, StepState, UndoWhen,
+};
 
 /// How many of a workload's newest requests Petrel compares with its revisions.
 const MAX_REQUESTS: u32 = 100;
 
-/// What Petrel's own requests say about the revision numbers of a Deployment.
+/// How far the clock of a cluster may be ahead of Petrel's clock.
+const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(60);
+
+/// What Petrel's own requests say about the revisions of a workload.
 #[derive(Default)]
 pub(super) struct OwnChanges {
     /// The revision number at which each attempt began, newest first. An attempt is a finished
@@ -21,6 +26,9 @@ pub(super) struct OwnChanges {
     pub attempts: Vec<u64>,
     /// The revisions that Petrel rolled back, after a failure or on request, newest first.
     pub rolled_back: Vec<RolledBackRevision>,
+    /// When the last attempt on a StatefulSet or DaemonSet ended. The other fields are empty for
+    /// these kinds, because their revisions do not keep their earlier numbers.
+    pub last_attempt: Option<Timestamp>,
 }
 
 pub(super) struct RolledBackRevision {
@@ -37,19 +45,22 @@ pub(super) struct RollbackTarget<'a> {
     pub template: Value,
 }
 
-/// Reads Petrel's changes of a workload. Returns none for StatefulSets and DaemonSets, whose
-/// revisions do not keep their earlier numbers.
+/// Reads Petrel's changes of a workload.
 pub(super) async fn own_changes(
     context: PlanContext<'_>,
     subject: &LiveTarget,
 ) -> Result<OwnChanges, LedgerError> {
     let mut own = OwnChanges::default();
-    let Some(ledger) = context.ledger.filter(|_| context.target.kind == "Deployment") else {
-        return Ok(own);
-    };
+    let Some(ledger) = context.ledger else { return Ok(own) };
+    let is_deployment = context.target.kind == "Deployment";
+    let mut states = vec![RequestState::Succeeded, RequestState::RolledBack, RequestState::Failed];
+    if !is_deployment {
+        // A temporary change ends as unknown if pods keep it after Petrel restored the template.
+        states.push(RequestState::Unknown);
+    }
     let filter = RequestFilter {
         targets: vec![context.target.key()],
-        states: vec![RequestState::Succeeded, RequestState::RolledBack, RequestState::Failed],
+        states,
         limit: MAX_REQUESTS,
         ..RequestFilter::default()
     };
@@ -64,6 +75,12 @@ pub(super) async fn own_changes(
         }
         let view = ledger.view(request.id).await?;
         let uid = &subject.object["metadata"]["uid"];
+        if !is_deployment {
+            if is_attempt && view.is_some_and(|view| template_change(&view, uid).is_some()) {
+                own.last_attempt = own.last_attempt.max(Some(request.updated_at));
+            }
+            continue;
+        }
         let Some(number) = view.and_then(|view| first_revision(&view, uid)) else { continue };
         let rolled_back = |number| RolledBackRevision { number, by: request.id, at: request.updated_at };
         if is_attempt {
@@ -79,18 +96,26 @@ pub(super) async fn own_changes(
     Ok(own)
 }
 
-/// Returns the revision number that a request's change gave to the Deployment with this uid.
-fn first_revision(view: &RequestView, uid: &Value) -> Option<u64> {
+/// Returns the steps that a request has completed on the workload with this uid.
+fn done_steps<'a>(view: &'a RequestView, uid: &'a Value) -> impl Iterator<Item = &'a StepRecord> {
+    view.steps.iter().filter(move |step| step.state == StepState::Done && step.intent["uid"] == *uid)
+}
+
+/// Returns the first step of a request that changed the pod template of the workload with this uid.
+fn template_change<'a>(view: &'a RequestView, uid: &'a Value) -> Option<&'a StepRecord> {
     let changes_template = |index: u32| {
         let step = view.request.plan.steps.get(index as usize).map(|step| step.shown());
         matches!(step, Some(Step::Patch { body, .. }) if body.pointer("/spec/template").is_some())
     };
-    let done = view.steps.iter().filter(|step| step.state == StepState::Done && step.intent["uid"] == *uid);
-    let change = done.clone().find(|step| step.phase == Phase::Act && changes_template(step.index))?;
-    let before = change.intent["revision"].as_u64()?;
+    done_steps(view, uid).find(|step| step.phase == Phase::Act && changes_template(step.index))
+}
+
+/// Returns the revision number that a request's change gave to the Deployment with this uid.
+fn first_revision(view: &RequestView, uid: &Value) -> Option<u64> {
+    let before = template_change(view, uid)?.intent["revision"].as_u64()?;
     // Ignore a change that created no revision, as in a paused Deployment. In that case, the change
     // and its undo have recorded the same revision number.
-    let mut undo = done.filter(|step| step.phase == Phase::Undo);
+    let mut undo = done_steps(view, uid).filter(|step| step.phase == Phase::Undo);
     undo.all(|step| step.intent["revision"] != before).then_some(before + 1)
 }
 
@@ -175,6 +200,18 @@ pub(super) fn is_uncertain(workload: &Value, revisions: &[PodRevision], previous
         && was_undone(workload)
         && previous.number + 1 == current.number
         && revisions.iter().any(|one| previous.age() < one.age() && one.age() < current.age())
+}
+
+impl OwnChanges {
+    /// Returns true if an attempt on a StatefulSet or DaemonSet may have used `previous`. Returns
+    /// false if the workload is known to have run `previous` after the last attempt ended.
+    pub fn may_have_used(&self, revisions: &[PodRevision], previous: &PodRevision) -> bool {
+        // The workload ran `previous` until the next number was given out. By then, all revisions
+        // up to that number existed.
+        let existing = revisions.iter().filter(|one| one.number <= previous.number + 1);
+        let ran_until = existing.map(|one| one.made).max().unwrap_or(previous.made);
+        self.last_attempt.is_some_and(|ended| ran_until.duration_since(ended) <= CLOCK_SKEW)
+    }
 }
 
 /// Reverts the change from `before` to `tried` in the value `now`. Keeps fields that somebody has
@@ -287,6 +324,30 @@ mod tests {
             ("?1+cpu 2+cpu 3+cpu 3", "2"),
         ] {
             assert_eq!(previous("Deployment", ran), Some(template(expected)), "{ran}");
+        }
+    }
+
+    #[test]
+    fn a_statefulset_revision_is_in_doubt_unless_it_ran_after_the_last_attempt() {
+        let at = |minute: i64| Timestamp::from_second(minute * 60).unwrap();
+        let own = OwnChanges { last_attempt: Some(at(30)), ..OwnChanges::default() };
+        // Each revision has a number, a template and the minute of its creation.
+        let cases = [
+            (vec![(1, "1", 0), (2, "2", 10), (3, "2+restart", 20), (4, "1+restart", 30)], true),
+            (vec![(1, "1", 0), (2, "2", 10), (3, "2+restart", 20), (4, "1+restart", 31)], true),
+            (vec![(2, "bad", 20), (3, "1", 0), (4, "1+restart", 40)], true),
+            (vec![(2, "2", 5), (4, "old", 0), (5, "3", 10)], true),
+            (vec![(2, "bad", 20), (3, "1", 0), (4, "2", 40)], false),
+        ];
+        for (ran, is_in_doubt) in cases {
+            let revision = |&(number, text, minute): &(u64, &str, i64)| {
+                let (earlier, cause) = (Vec::new(), String::new());
+                PodRevision { number, earlier, template: template(text), cause, pods: 0, made: at(minute) }
+            };
+            let revisions: Vec<PodRevision> = ran.iter().map(revision).collect();
+            let previous = previous_release(&json!({"kind": "StatefulSet"}), &revisions, &[]).unwrap();
+            assert_eq!(own.may_have_used(&revisions, previous.revision), is_in_doubt, "{ran:?}");
+            assert!(!OwnChanges::default().may_have_used(&revisions, previous.revision));
         }
     }
 

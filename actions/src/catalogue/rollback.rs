@@ -3,7 +3,10 @@
 use super::previous_release::{
     OwnChanges, RollbackTarget, is_uncertain, own_changes, previous_release, without_restart,
 };
-use super::{change::strategic_patch, prelude::*};
+use super::{
+    change::{is_empty_collection, strategic_patch},
+    prelude::*,
+};
 use crate::cluster::ClusterError;
 use crate::json::items;
 use crate::objects::{PodRevision, canonical, revisions};
@@ -65,14 +68,16 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let release = chosen.map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.words())))?;
     let wanted = release.revision;
     let mut draft = draft_rollback(&subject, &release).await?;
-    if to.is_none() && is_uncertain(&subject.object, &revisions, wanted) {
+    let is_in_doubt =
+        is_uncertain(&subject.object, &revisions, wanted) || own.may_have_used(&revisions, wanted);
+    if to.is_none() && is_in_doubt {
         let doubt = format!(
-            "an undone change may have used revision {}, so it may not be the previous release; choose a revision with --to",
+            "a temporary or undone change may have used revision {}, so it may not be the previous release; choose a revision with --to",
             wanted.number
         );
         super::loss::demand_approval(doubt, &mut draft.blast);
     }
-    warn_of_faults(context, &revisions, wanted, &own, &mut draft.blast).await;
+    warn_of_faults(context, &subject, &revisions, wanted, &own, &mut draft.blast).await;
     temporary(context, draft.plan(context, &subject)?).await
 }
 
@@ -114,19 +119,22 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
 /// Warns if `wanted` was rolled back before, or if an incident began while it was running.
 async fn warn_of_faults(
     context: PlanContext<'_>,
+    subject: &LiveTarget,
     revisions: &[PodRevision],
     wanted: &PodRevision,
     own: &OwnChanges,
     blast: &mut BlastRadius,
 ) {
     let number = wanted.number;
+    let version =
+        version(&wanted.template, subject.template()).map(|tag| format!(" ({tag})")).unwrap_or_default();
     let earlier = own.rolled_back.iter().find(|earlier| earlier.number == number);
     if earlier.is_some() || was_rolled_back(revisions, wanted) {
         let by = earlier.map(|earlier| {
             format!(" by request {} at {}", earlier.by.short(), earlier.at.strftime("%Y-%m-%d %H:%M:%S UTC"))
         });
         let warning = format!(
-            "this brings back a release that was rolled back{}; unless the fault of revision {number} is fixed, choose another revision with --to",
+            "this brings back a release that was rolled back{}; unless the fault of revision {number}{version} is fixed, choose another revision with --to",
             by.unwrap_or_default()
         );
         blast.notes.insert(0, warning);
@@ -141,9 +149,21 @@ async fn warn_of_faults(
         // The note gives no details of the incident, because some readers of the request may not be
         // allowed to read the incident.
         blast.notes.push(format!(
-            "an incident began while the release of revision {number} was running; if that release caused it, choose another revision with --to"
+            "an incident began while the release of revision {number}{version} was running; if that release caused it, choose another revision with --to"
         ));
     }
+}
+
+/// Returns the image tag that the template `wanted` brings back, such as `3.1.0`. Returns `None`
+/// unless exactly one image differs from `current`, and that image has a tag and no digest.
+fn version<'a>(wanted: &'a Value, current: &Value) -> Option<&'a str> {
+    let images = items(&wanted["spec"]["containers"]).filter_map(|container| container["image"].as_str());
+    let is_current = |image: &str| items(&current["spec"]["containers"]).any(|one| one["image"] == image);
+    let changed: Vec<&str> = images.filter(|image| !is_current(image)).collect();
+    let &[image] = changed.as_slice() else { return None };
+    let (_, tag) = image.rsplit_once(':')?;
+    // A colon before a slash belongs to the port of the registry.
+    (!image.contains('@') && !tag.contains('/')).then_some(tag)
 }
 
 /// Returns conditions that check each container's image, to verify a rollback that starts no
@@ -164,7 +184,10 @@ fn image_conditions(subject: &LiveTarget, after: &Value) -> Vec<Condition> {
 fn is_subset(wanted: &Value, after: &Value) -> bool {
     match (wanted, after) {
         (Value::Object(wanted), Value::Object(after)) => {
-            wanted.iter().all(|(key, wanted)| is_subset(wanted, after.get(key).unwrap_or(&Value::Null)))
+            wanted.iter().all(|(key, wanted)| match after.get(key) {
+                Some(after) => is_subset(wanted, after),
+                None => wanted.is_null() || is_empty_collection(key, wanted),
+            })
         }
         (Value::Array(wanted), Value::Array(after)) => {
             wanted.len() == after.len()
@@ -316,5 +339,11 @@ mod tests {
             &wanted,
             &json!({"spec": {"containers": [{"name": "app", "image": "a:1"}, {"name": "proxy"}]}})
         ));
+    }
+
+    #[test]
+    fn only_an_empty_collection_equals_a_missing_field() {
+        assert!(is_subset(&json!({"env": [], "limits": {}}), &json!({})));
+        assert!(!is_subset(&json!({"emptyDir": {}}), &json!({})));
     }
 }

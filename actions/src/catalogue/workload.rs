@@ -127,7 +127,7 @@ impl LiveTarget {
     pub async fn dry_run(&self, kind: PatchKind, change: &Value) -> Result<Value, ClusterError> {
         let mut body = change.clone();
         body["metadata"]["resourceVersion"] = self.resource_version().into();
-        self.cluster.patch(&self.reference, kind, &body, true).await
+        self.cluster.try_patch(&self.reference, kind, &body).await
     }
 
     /// Returns the autoscalers of this workload: name, minimum and maximum.

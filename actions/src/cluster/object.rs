@@ -46,6 +46,11 @@ impl Cluster {
         self.patch_at(object, "", kind, body, dry_run).await
     }
 
+    /// Sends a patch as a dry run, and returns the version that it would create.
+    pub(crate) async fn try_patch(&self, object: &ObjectRef, kind: PatchKind, body: &Value) -> Result<Value> {
+        self.patch(object, kind, body, true).await
+    }
+
     /// Sends a merge patch as a dry run. Ignores unknown fields, as Helm does.
     pub(crate) async fn try_merge(&self, object: &ObjectRef, body: &Value) -> Result<Value> {
         let path = format!("{}?fieldManager={FIELD_MANAGER}&dryRun=All", self.path_of(object).await?);

@@ -25,7 +25,9 @@ impl Gate {
         };
         let target = cluster::exact(ask.target.clone());
         let mut exact = Ask { person: who.person.clone(), target, ..ask.clone() };
-        let planned = self.plan_new(RequestId::new(), &mut exact, &ask.parameters, &who, &policy, now).await;
+        let planned = self
+            .plan_with_correct_namespace(RequestId::new(), &mut exact, &ask.parameters, &who, &policy, now)
+            .await;
         let ask = &exact;
         Ok(match planned {
             Ok(PlannedRequest { cluster, shown, activity, .. }) => {
@@ -40,9 +42,9 @@ impl Gate {
                 Explanation::Decided(Box::new(shown.plan), explained)
             }
             Err(Unplanned::Rejected(answer)) => Explanation::NoPlan(answer.rejection().unwrap_or_default()),
-            Err(Unplanned::RefusedByRule { rule, reason, trace, obstacle }) => {
+            Err(Unplanned::RefusedByRule { rule, reason, demands, trace, obstacle }) => {
                 Explanation::Refused(Explained {
-                    decision: Decision::Refuse { rule, reason },
+                    decision: Decision::Refuse { rule, reason, demands },
                     trace,
                     obstacle,
                 })

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 impl Gate {
     /// Like [`Gate::plan`], but removes the namespace of the request if its target has none.
-    pub(super) async fn plan_new(
+    pub(super) async fn plan_with_correct_namespace(
         &self,
         id: RequestId,
         ask: &mut Ask,

@@ -127,7 +127,7 @@ pub async fn to_pause(
     }
     if let Some(body) = pause(&source, &found.kind, request)? {
         let refused = |error| format!("{owner} {would} revert this, and cannot be paused: {error}");
-        cluster.patch(&found, PatchKind::Merge, &body, true).await.map_err(refused)?;
+        cluster.try_patch(&found, PatchKind::Merge, &body).await.map_err(refused)?;
         let spec = json!({"spec": body["spec"]});
         // Check whether an ApplicationSet owns the Application. The ApplicationSet would revert the
         // pause, unless it ignores differences in the paused field.

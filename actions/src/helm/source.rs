@@ -254,7 +254,9 @@ impl RegistryClient {
         let url = Url::parse_with_params(realm.unwrap_or_default(), query);
         let url = url.map_err(|_| "its source requires a sign-in method that Petrel does not support")?;
         if registry.scheme() == "https" && url.scheme() != "https" {
-            return Err("its source demands a sign-in without HTTPS".into());
+            return Err(
+                "the registry's token service does not use HTTPS, so Petrel sends it no credentials".into()
+            );
         }
         let mut request = self.http.get(url);
         if let Some(login) = &self.login {

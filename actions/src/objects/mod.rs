@@ -17,7 +17,8 @@ pub use mask::masked;
 pub use target::{Named, WORKLOADS, accept, parse_target};
 pub(crate) use target::{listed, split_target};
 
-pub(crate) use age::{age, duration};
+pub(crate) use age::age;
+pub use age::duration;
 pub(crate) use diff::{
     MAY_RUN, STEP_ANNOTATION, configured, diff_new, diff_removed, diff_with_copies, to_approve,
 };

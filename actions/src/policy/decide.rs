@@ -30,7 +30,7 @@ struct Ruling {
 
 impl Ruling {
     fn blocked(obstacle: Obstacle, rule: String, reason: String) -> Ruling {
-        Ruling { decision: Decision::Refuse { rule, reason }, obstacle: Some(obstacle) }
+        Ruling { decision: Decision::refuse(rule, reason), obstacle: Some(obstacle) }
     }
 
     fn is_refusal(&self) -> bool {
@@ -134,9 +134,9 @@ impl Policy {
         if let Some(refusal) = self.refusal_before_rules(asked, evaluation) {
             return refusal;
         }
-        let with_person = asked.ask.with_person.as_deref().or_else(|| plan?.blast.with_person.as_deref());
-        match self.first_match(policy_action(asked.ask), with_person, evaluation) {
-            (None, _) => default_refusal(asked, with_person, evaluation).into(),
+        let approval_reason = asked.ask.with_person.as_deref().or_else(|| plan?.blast.with_person.as_deref());
+        match self.first_match(policy_action(asked.ask), approval_reason, evaluation) {
+            (None, _) => default_refusal(asked, approval_reason, evaluation).into(),
             (Some(rule), uncertain) => self.strictest_ruling(rule, &uncertain, asked, evaluation),
         }
     }
@@ -168,7 +168,7 @@ impl Policy {
                 "The condition of the rule \"{rule}\" cannot be evaluated, and the rules that may apply need \
                  different approvals. Name one object at a time, or fix the condition in the policy file."
             );
-            Decision::Refuse { rule, reason }
+            Decision::refuse(rule, reason)
         });
         decision.into()
     }
@@ -183,12 +183,12 @@ impl Policy {
         let target = Access::describe(&asked.ask.target);
         if let Some(RuleRefusal { rule, reason }) = self.unreadable(asked, &target) {
             evaluation.note(format!("rule \"{rule}\": refuses describe, which is needed to see the plan"));
-            return Some(Decision::Refuse { rule, reason }.into());
+            return Some(Decision::refuse(rule, reason).into());
         }
         if asked.ask.break_glass && !has_why_in_words(asked.ask) {
             evaluation.note("break-glass always needs a reason".to_string());
             let reason = "Break-glass requests need a reason in words: add --why \"...\".".to_string();
-            return Some(Decision::Refuse { rule: BREAK_GLASS.to_string(), reason }.into());
+            return Some(Decision::refuse(BREAK_GLASS.to_string(), reason).into());
         }
         // For a request that starts later, a freeze is only a warning: it may end before the start.
         if !asked.is_planned()
@@ -252,7 +252,7 @@ impl Policy {
             let subject = format!("cap \"{name}\" ({count} of {maximum})");
             if evaluation.restricts(cap.when.as_ref(), &subject, "reached") {
                 let reason = cap_reached_text(name, cap.each, cap.limit, count, asked.who, asked.ask);
-                return Some(Decision::Refuse { rule: cap_rule(name), reason });
+                return Some(Decision::refuse(cap_rule(name), reason));
             }
         }
         None
@@ -367,7 +367,7 @@ impl Policy {
     pub(super) fn first_match(
         &self,
         key: &str,
-        with_person: Option<&str>,
+        approval_reason: Option<&str>,
         evaluation: &mut Evaluation<'_>,
     ) -> (Option<&Rule>, Vec<&Rule>) {
         let mut uncertain = Vec::new();
@@ -378,7 +378,7 @@ impl Policy {
                 return false;
             }
             let subject = format!("rule \"{name}\"");
-            if let (Some(why), Then::Allow) = (with_person, &rule.then) {
+            if let (Some(why), Then::Allow) = (approval_reason, &rule.then) {
                 evaluation.note(format!("{subject}: skipped, because a person must approve: {why}"));
                 return false;
             }
@@ -412,7 +412,7 @@ impl Policy {
             Then::Allow => Decision::Allow { rule: name },
             Then::Refuse { message } => {
                 let reason = message.clone().unwrap_or_else(|| format!("The rule \"{name}\" refuses this."));
-                Decision::Refuse { rule: name, reason }
+                Decision::refuse(name, reason)
             }
             Then::PullRequest => Decision::pull_request(name),
             Then::Approve(written) => {
@@ -454,20 +454,20 @@ impl Policy {
 /// Returns the refusal if a concurrency cap is reached.
 pub(crate) fn refused_by(full: &LimitReached, who: &Who, ask: &Ask) -> Decision {
     let ConcurrencyLimit { cap, each, at_once } = &full.limit;
-    let reason = cap_reached_text(cap, *each, CapLimit::AtOnce(*at_once), full.at_work, who, ask);
-    Decision::Refuse { rule: cap_rule(cap), reason }
+    let reason = cap_reached_text(cap, *each, CapLimit::AtOnce(*at_once), full.running, who, ask);
+    Decision::refuse(cap_rule(cap), reason)
 }
 
 /// Returns the refusal if no rule matches.
 fn default_refusal(
     asked: &RequestFacts<'_>,
-    with_person: Option<&str>,
+    approval_reason: Option<&str>,
     evaluation: &mut Evaluation<'_>,
 ) -> Decision {
     let (ask, key) = (asked.ask, policy_action(asked.ask));
     evaluation.note(format!("no rule for {key} matched: refused by default"));
     let (who, action, cluster) = (&asked.who.person, &ask.action, &ask.target.cluster);
-    let problem = match with_person {
+    let problem = match approval_reason {
         Some(why) => format!(
             "A person must approve this ({why}), and no rule with decide = \"approve\" lets {who} {action} \
              on {cluster}."
@@ -477,12 +477,12 @@ fn default_refusal(
     };
     // If a person must approve the request, suggest only an `approve` rule. An `allow` rule would
     // be skipped.
-    let decide = if with_person.is_some() { "\"approve\"" } else { "\"allow\" or \"approve\"" };
+    let decide = if approval_reason.is_some() { "\"approve\"" } else { "\"allow\" or \"approve\"" };
     let reason = format!(
         "{problem} To change that, add a [[rule]] with action = \"{key}\" and decide = {decide} to the \
          policy file."
     );
-    Decision::Refuse { rule: DEFAULT_RULE.to_string(), reason }
+    Decision::refuse(DEFAULT_RULE.to_string(), reason)
 }
 
 /// Returns the action name that rules, freezes and caps use for a request.

@@ -35,7 +35,7 @@ impl Policy {
         }
         let reason = "These objects need approvals from different people. Split them into separate requests.";
         let rule = format!("{} and {}", rule(&one.decision), rule(&other.decision));
-        Explained { decision: Decision::Refuse { rule, reason: reason.into() }, ..other }
+        Explained { decision: Decision::refuse(rule, reason.into()), ..other }
     }
 
     /// Returns true if an approval that was enough for `before` is also enough for `now`.
@@ -79,7 +79,7 @@ mod tests {
         let policy = Policy::parse("test.toml", &format!("{people}{on_call}")).unwrap();
         let is_enough = |before: &Decision, now: &Decision| policy.is_enough(before, now);
         let allow = Decision::Allow { rule: "all".into() };
-        let refuse = Decision::Refuse { rule: "none".into(), reason: "No.".into() };
+        let refuse = Decision::refuse("none".into(), "No.".into());
         let before = needs(2, &["sre"], false);
         for now in [&allow, &before, &needs(1, &["sre"], false), &needs(2, &["dba", "sre"], false)] {
             assert!(is_enough(&before, now), "{now:?}");

@@ -137,14 +137,14 @@ impl Planner<'_> {
         let mut diff = String::new();
         let undo = match undo {
             Some(undo) => {
-                let body = self.body(undo).await?;
+                let body = self.step_value(undo).await?;
                 diff = format!("-{}\n", to_approve(&readable(&body)));
                 Undo::Steps(vec![call(body, None)])
             }
             None => Undo::Nothing,
         };
         let body = match body {
-            Some(body) => self.body(body).await?,
+            Some(body) => self.step_value(body).await?,
             None => Value::Null,
         };
         let answer = binds.map(|name| self.new_answer(name));
@@ -166,7 +166,7 @@ impl Planner<'_> {
     }
 
     async fn create(&mut self, kind: &str, body: &Formula, binds: Option<&str>) -> Result<PlannedStep> {
-        let mut body = self.body(body).await?;
+        let mut body = self.step_value(body).await?;
         let is_known = |value: &Value| {
             value.is_null() || value.as_object().is_some_and(|fields| !fields.contains_key("$"))
         };
@@ -288,15 +288,7 @@ impl Planner<'_> {
         if self.impact.counted.insert(workload_of(context, &plan).await?) {
             self.blast.of += plan.blast.of;
         }
-        self.blast.change = plan.blast.change;
-        let BlastRadius { budgets, notes, was_failing, .. } = plan.blast;
-        self.blast.was_failing |= was_failing;
-        // Add each budget and note only once. Drains of several nodes return the same ones.
-        for (all, more) in [(&mut self.blast.budgets, budgets), (&mut self.blast.notes, notes)] {
-            let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();
-            all.extend(new);
-        }
-        self.blast.with_person = self.blast.with_person.take().or(plan.blast.with_person);
+        self.merge_blast(plan.blast);
         let mut planned: Vec<PlannedStep> = plan.steps.into_iter().map(PlannedStep::new).collect();
         if let Some(first) = planned.first_mut() {
             first.diff = changed(&plan.diff);
@@ -308,6 +300,19 @@ impl Planner<'_> {
             self.can_dry_run = false;
         }
         Ok(planned)
+    }
+
+    /// Adds the blast radius of an action to that of the runbook, except for the counts of pods.
+    fn merge_blast(&mut self, blast: BlastRadius) {
+        self.blast.change = blast.change;
+        let BlastRadius { budgets, notes, was_failing, .. } = blast;
+        self.blast.was_failing |= was_failing;
+        // Add each budget and note only once. Drains of several nodes return the same ones.
+        for (all, more) in [(&mut self.blast.budgets, budgets), (&mut self.blast.notes, notes)] {
+            let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();
+            all.extend(new);
+        }
+        self.blast.with_person = self.blast.with_person.take().or(blast.with_person);
     }
 }
 

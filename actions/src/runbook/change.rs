@@ -111,8 +111,8 @@ impl FieldChange {
     pub fn diff(&self) -> Vec<String> {
         let (field, old) = self.prior();
         let line = |sign: char, value: &Value| {
-            // Wrap the value in a patch operation, because `to_approve` recognises secrets by its
-            // path.
+            // `to_approve` needs the name of the field to recognise a secret. So pass the value as
+            // a patch operation, whose `path` contains that name.
             let path = format!("/{}", field.replace('.', "/"));
             let operation = to_approve(&json!({"op": "replace", "path": path, "value": readable(value)}));
             format!("{sign}{}: {}\n", field.escape_debug(), operation["value"])
@@ -191,9 +191,18 @@ impl FieldChange {
     }
 }
 
-/// Returns the steps that make the changes of one object, or that undo them if `back` is true.
-/// The object itself and each subresource need a separate step.
-pub fn steps(object: &ObjectRef, changes: &[&FieldChange], back: bool) -> Result<Vec<Step>, String> {
+/// Returns the steps that make the changes of one object.
+pub fn steps(object: &ObjectRef, changes: &[FieldChange]) -> Result<Vec<Step>, String> {
+    patch_steps(object, &changes.iter().collect::<Vec<_>>(), false)
+}
+
+/// Returns the steps that undo the changes of one object, the last change first.
+pub fn undo_steps(object: &ObjectRef, changes: &[FieldChange]) -> Result<Vec<Step>, String> {
+    patch_steps(object, &changes.iter().rev().collect::<Vec<_>>(), true)
+}
+
+/// Returns one step for the object itself, and one for each changed subresource.
+fn patch_steps(object: &ObjectRef, changes: &[&FieldChange], back: bool) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
     for place in [PatchEndpoint::Object, PatchEndpoint::Status, PatchEndpoint::Resize] {
         let here: Vec<&FieldChange> =

@@ -384,9 +384,7 @@ impl Planner<'_> {
         let before = matches!(object.kind.as_str(), "StatefulSet" | "Node").then(|| expected.value.clone());
         let changes = expected.apply(assignments)?;
         let (is_new, after) = (expected.is_new, expected.value.clone());
-        let is_undo = false;
-        let steps = change::steps(&object, &changes.iter().collect::<Vec<_>>(), is_undo);
-        let steps = steps.map_err(PlanError::Invalid)?;
+        let steps = change::steps(&object, &changes).map_err(PlanError::Invalid)?;
         if !is_new {
             self.count_changed(&object, &after, &changes).await?;
             if let Some(before) = &before {
@@ -417,7 +415,7 @@ impl Planner<'_> {
             if keys.is_empty() {
                 return Err(PlanError::Invalid(format!("{path} is not a field")));
             }
-            assignments.push(Assignment { path, keys, new: self.body(new).await? });
+            assignments.push(Assignment { path, keys, new: self.step_value(new).await? });
         }
         Ok(assignments)
     }
@@ -428,8 +426,7 @@ impl Planner<'_> {
             if let Step::Patch { object, kind, body } = step
                 && !has_placeholder(body)
             {
-                let dry_run = true;
-                self.scope.context.cluster.patch(object, *kind, body, dry_run).await?;
+                self.scope.context.cluster.try_patch(object, *kind, body).await?;
             }
         }
         Ok(())
@@ -443,7 +440,7 @@ impl Planner<'_> {
     }
 
     /// Returns the value of a formula for a step. Values from the live state become placeholders.
-    pub async fn body(&mut self, formula: &Formula) -> Result<Value> {
+    pub async fn step_value(&mut self, formula: &Formula) -> Result<Value> {
         require_value(self.scope.fold(formula).await?, formula)
     }
 

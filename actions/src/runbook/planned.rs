@@ -157,7 +157,7 @@ fn undo(planned: &[PlannedStep]) -> Result<Vec<Step>, String> {
                 }
                 Undo::Steps(more) => steps.extend(more),
                 Undo::Fields(object, changes) => {
-                    steps.extend(change::steps(&object, &changes.iter().rev().collect::<Vec<_>>(), true)?);
+                    steps.extend(change::undo_steps(&object, &changes)?);
                 }
             }
         }

@@ -173,63 +173,65 @@ impl<'a> VariableScope<'a> {
                     }
                     Formula::Object(resolved)
                 }
-                Formula::Call(name, arguments) => match (name.as_str(), arguments.as_slice()) {
-                    ("time", []) => {
-                        Formula::Value(self.context.at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string().into())
-                    }
-                    ("promql", [Formula::Value(Value::String(query))]) => {
-                        Formula::Read(Read::Promql(self.query(query)?))
-                    }
-                    ("get", [Formula::Value(Value::String(address))]) => {
-                        Formula::Call(name.clone(), vec![self.address(address).await?])
-                    }
-                    ("header", [Formula::Name(answer), Formula::Value(Value::String(header))]) => {
-                        match self.names.get(answer) {
-                            Some(Binding::Later(Formula::Read(Read::Answer(answer)))) => {
-                                Formula::Read(Read::Header(answer.clone(), header.to_ascii_lowercase()))
-                            }
-                            _ => {
-                                return Err(PlanError::Invalid(format!(
-                                    "{answer} is not the result of an http(…) step"
-                                )));
-                            }
-                        }
-                    }
-                    // Read the object now to check the requester's permission.
-                    // The runner later uses Petrel's own account. The object may be missing.
-                    ("now", [Formula::Call(name, arguments)]) if name == "object" => {
-                        let object = self.reference(arguments).await?;
-                        self.context.cluster.find(&object).await?;
-                        Formula::Read(Read::Object(object))
-                    }
-                    ("object", arguments) => {
-                        let object = self.reference(arguments).await?;
-                        let key = format!("object({})", described(&object));
-                        if !self.names.contains_key(&key) {
-                            let value = self.context.cluster.find(&object).await?.unwrap_or_default();
-                            let uid = value["metadata"]["uid"].as_str().map(str::to_string);
-                            self.bind(&key, Binding::Object(value, ObjectRef { uid, ..object }));
-                        }
-                        Formula::Name(key)
-                    }
-                    ("pods", [workload]) => {
-                        let (value, object) = self.object(workload).await?;
-                        let key = format!("pods({})", described(&object));
-                        if !self.names.contains_key(&key) {
-                            let cluster = self.context.cluster;
-                            let mut pods = match object.kind.as_str() {
-                                "PersistentVolumeClaim" => pods_with(cluster, &object).await?,
-                                _ => pods_of(cluster, &object, &value).await?,
-                            };
-                            pods.sort_by_key(|pod| text(pod, "/metadata/name"));
-                            let named: Vec<ObjectRef> = pods.iter().map(reference_of).collect();
-                            self.bind(&key, Binding::Objects(pods.into_iter().zip(named).collect()));
-                        }
-                        Formula::Name(key)
-                    }
-                    (_, arguments) => Formula::Call(name.clone(), self.all(arguments).await?),
-                },
+                Formula::Call(name, arguments) => self.resolve_call(name, arguments).await?,
             })
+        })
+    }
+
+    async fn resolve_call(&mut self, name: &str, arguments: &[Formula]) -> Result<Formula> {
+        Ok(match (name, arguments) {
+            ("time", []) => Formula::Value(self.context.at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string().into()),
+            ("promql", [Formula::Value(Value::String(query))]) => {
+                Formula::Read(Read::Promql(self.query(query)?))
+            }
+            ("get", [Formula::Value(Value::String(address))]) => {
+                Formula::Call(name.to_string(), vec![self.address(address).await?])
+            }
+            ("header", [Formula::Name(answer), Formula::Value(Value::String(header))]) => {
+                match self.names.get(answer) {
+                    Some(Binding::Later(Formula::Read(Read::Answer(answer)))) => {
+                        Formula::Read(Read::Header(answer.clone(), header.to_ascii_lowercase()))
+                    }
+                    _ => {
+                        return Err(PlanError::Invalid(format!(
+                            "{answer} is not the result of an http(…) step"
+                        )));
+                    }
+                }
+            }
+            // Read the object now to check the requester's permission.
+            // The runner later uses Petrel's own account. The object may be missing.
+            ("now", [Formula::Call(name, arguments)]) if name == "object" => {
+                let object = self.reference(arguments).await?;
+                self.context.cluster.find(&object).await?;
+                Formula::Read(Read::Object(object))
+            }
+            ("object", arguments) => {
+                let object = self.reference(arguments).await?;
+                let key = format!("object({})", described(&object));
+                if !self.names.contains_key(&key) {
+                    let value = self.context.cluster.find(&object).await?.unwrap_or_default();
+                    let uid = value["metadata"]["uid"].as_str().map(str::to_string);
+                    self.bind(&key, Binding::Object(value, ObjectRef { uid, ..object }));
+                }
+                Formula::Name(key)
+            }
+            ("pods", [workload]) => {
+                let (value, object) = self.object(workload).await?;
+                let key = format!("pods({})", described(&object));
+                if !self.names.contains_key(&key) {
+                    let cluster = self.context.cluster;
+                    let mut pods = match object.kind.as_str() {
+                        "PersistentVolumeClaim" => pods_with(cluster, &object).await?,
+                        _ => pods_of(cluster, &object, &value).await?,
+                    };
+                    pods.sort_by_key(|pod| text(pod, "/metadata/name"));
+                    let named: Vec<ObjectRef> = pods.iter().map(reference_of).collect();
+                    self.bind(&key, Binding::Objects(pods.into_iter().zip(named).collect()));
+                }
+                Formula::Name(key)
+            }
+            (_, arguments) => Formula::Call(name.to_string(), self.all(arguments).await?),
         })
     }
 
@@ -305,7 +307,6 @@ fn described(object: &ObjectRef) -> String {
     format!("{} {} {}{}", object.api_version, object.kind, namespace.unwrap_or_default(), object.name)
 }
 
-/// Returns the reference of an object from its metadata.
 pub fn reference_of(object: &Value) -> ObjectRef {
     let optional = |pointer| Some(text(object, pointer)).filter(|text| !text.is_empty());
     ObjectRef {

@@ -115,36 +115,33 @@ pub(super) enum ObjectState {
 
 /// Executes all remaining phases of a run, and stores its result.
 pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) -> Exit {
-    let ended = match runner.clusters.get(&claim.plan.target.cluster) {
-        _ if claim.run.attempt > MAX_ATTEMPTS => {
-            let why = match catalogue::action(&claim.plan.action) {
-                Some(_) => format!("Petrel tried {MAX_ATTEMPTS} times and could not finish this run"),
-                None => format!("no replica of Petrel knows the action {}", claim.plan.action),
-            };
-            never_continued(
-                &claim.plan,
-                &claim.steps,
-                &why,
-                "Petrel's log has the reason. Check the target by hand.",
-            )
-        }
-        Ok(cluster) => {
-            let records = claim.steps.clone();
-            let has_lost_cluster = AtomicBool::new(false);
-            let mut attempt =
-                Attempt { runner, lease, claim, cluster, records, is_undoing: false, has_lost_cluster };
-            match attempt.execute().await {
-                Ok(ended) => ended,
-                Err(exit) => return exit,
+    let ended = if claim.run.attempt > MAX_ATTEMPTS {
+        let why = match catalogue::action(&claim.plan.action) {
+            Some(_) => format!("Petrel tried {MAX_ATTEMPTS} times and could not finish this run"),
+            None => format!("no replica of Petrel knows the action {}", claim.plan.action),
+        };
+        let next = "Petrel's log has the reason. Check the target by hand.";
+        never_continued(&claim.plan, &claim.steps, &why, next)
+    } else {
+        match runner.clusters.get(&claim.plan.target.cluster) {
+            Ok(cluster) => {
+                let records = claim.steps.clone();
+                let has_lost_cluster = AtomicBool::new(false);
+                let mut attempt =
+                    Attempt { runner, lease, claim, cluster, records, is_undoing: false, has_lost_cluster };
+                match attempt.execute().await {
+                    Ok(ended) => ended,
+                    Err(exit) => return exit,
+                }
             }
-        }
-        Err(error) if claim.run.attempt <= MAX_ATTEMPTS_WITHOUT_CLUSTER => {
-            tracing::warn!(%error, "this replica cannot use the run's cluster; leaving the run to another replica");
-            return Exit::Left;
-        }
-        Err(error) => {
-            let next = "Add the cluster to the configuration again, or check it by hand.";
-            never_continued(&claim.plan, &claim.steps, &error.to_string(), next)
+            Err(error) if claim.run.attempt <= MAX_ATTEMPTS_WITHOUT_CLUSTER => {
+                tracing::warn!(%error, "this replica cannot use the run's cluster; leaving the run to another replica");
+                return Exit::Left;
+            }
+            Err(error) => {
+                let next = "Add the cluster to the configuration again, or check it by hand.";
+                never_continued(&claim.plan, &claim.steps, &error.to_string(), next)
+            }
         }
     };
     match lease.write(|| runner.ledger.end_run(lease.fence(), &ended, Timestamp::now())).await {
@@ -185,13 +182,13 @@ impl<'a> Attempt<'a> {
         let Exit::Ended(ended) = exit else { return Err(exit) };
         let ended = Box::pin(self.settle(ended)).await?;
         // Store the versions before `disown` removes the field manager that identifies this change.
-        Box::pin(self.keep_versions()).await;
+        Box::pin(self.store_unwatched_versions()).await;
         self.disown(&ended).await?;
         Ok(ended)
     }
 
     /// Stores the configuration of changed objects that no watcher sees, such as Secrets.
-    async fn keep_versions(&self) {
+    async fn store_unwatched_versions(&self) {
         let cluster = &self.cluster;
         let done = self.records.iter().filter(|record| record.state == StepState::Done);
         let steps = done.filter_map(|record| self.plan().step(record.phase, record.index));

@@ -28,7 +28,7 @@ impl Attempt<'_> {
         until: Timestamp,
     ) -> Result<StepResult> {
         let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
-        let (mut all, mut shown) = (0, String::new());
+        let mut shown = String::new();
         let (mut first, mut is_first) = (BTreeSet::new(), true);
         let must_stop = || self.lease.ensure_active().is_err() || self.lease.cancelled().is_some();
         loop {
@@ -48,10 +48,7 @@ impl Attempt<'_> {
             is_first &= found.is_err();
             let line = match found {
                 Ok((0, _)) => return Ok(StepResult::Done),
-                Ok((left, refused)) => {
-                    all = all.max(left);
-                    in_words(all - left, all, refused)
-                }
+                Ok((left, refused)) => in_words(left, refused),
                 Err(error) if is_transient(&error) => error.to_string(),
                 Err(error) => return Ok(StepResult::Failed(error.to_string())),
             };
@@ -180,15 +177,15 @@ fn tolerates_cordon(pod: &Value) -> bool {
     })
 }
 
-/// Returns the progress:
-/// `7 of 10 pods have moved; disruption budgets do not allow 2 evictions now`.
-fn in_words(moved: u32, all: u32, refused: u32) -> String {
+/// Returns the progress: `3 pods remain; disruption budgets do not allow 2 evictions now`.
+/// Names no total, because a worker that takes over does not know how many pods have moved.
+fn in_words(left: u32, refused: u32) -> String {
     let refused = match refused {
         0 => String::new(),
         1 => "; disruption budgets do not allow 1 eviction now".into(),
         _ => format!("; disruption budgets do not allow {refused} evictions now"),
     };
-    format!("{moved} of {all} pods have moved{refused}")
+    if left == 1 { format!("1 pod remains{refused}") } else { format!("{left} pods remain{refused}") }
 }
 
 #[cfg(test)]
@@ -196,9 +193,9 @@ mod tests {
     use super::in_words;
 
     #[test]
-    fn people_read_how_many_pods_have_moved_and_why_others_have_not() {
-        assert_eq!(in_words(7, 10, 0), "7 of 10 pods have moved");
-        let found = in_words(7, 10, 2);
-        assert_eq!(found, "7 of 10 pods have moved; disruption budgets do not allow 2 evictions now");
+    fn people_read_how_many_pods_remain_and_why() {
+        assert_eq!(in_words(1, 0), "1 pod remains");
+        let found = in_words(3, 2);
+        assert_eq!(found, "3 pods remain; disruption budgets do not allow 2 evictions now");
     }
 }

@@ -99,6 +99,10 @@ pub(super) fn chosen(what: &str, given: &GivenChoice) -> String {
     }
 }
 
+/// The start of a command that people paste. It fails until they replace the placeholder, so it
+/// cannot change the cluster of their current context by mistake.
+const KUBECTL: &str = "kubectl --context YOUR_CONTEXT";
+
 /// Returns how to restore the previous state by hand.
 pub(super) fn put_back(plan: &Plan, records: &[StepRecord]) -> String {
     let commands: Vec<String> = left_behind(plan, records).take(MAX_LISTED_CHANGES).map(delete).collect();
@@ -134,7 +138,7 @@ fn undo_command(plan: &Plan) -> Option<String> {
     // Shells and chats treat these characters specially, or may change them.
     let is_literal = patch.chars().all(|one| one.is_ascii_graphic() && !matches!(one, '\'' | '`' | '\\'));
     (*body == plan.prior && masked(body) == *body && is_literal && patch.len() <= MAX_PRIOR_CHARS)
-        .then(|| format!("`kubectl patch {} --type {kind} -p '{patch}'`", kubectl_name(object)))
+        .then(|| format!("`{KUBECTL} patch {} --type {kind} -p '{patch}'`", kubectl_name(object)))
 }
 
 /// Returns the objects that the run has created, and that its undo steps have not deleted yet.
@@ -156,7 +160,7 @@ fn left_behind<'a>(plan: &'a Plan, records: &'a [StepRecord]) -> impl Iterator<I
 
 /// Returns the `kubectl` command that deletes an object, in backticks.
 fn delete(object: &ObjectRef) -> String {
-    format!("`kubectl delete {}`", kubectl_name(object))
+    format!("`{KUBECTL} delete {}`", kubectl_name(object))
 }
 
 /// Returns the arguments of `kubectl` that name an object: `deployment.apps checkout -n shop`.
@@ -378,7 +382,7 @@ mod tests {
             intended_at: ledger::testing::NOW,
             ended_at: None,
         };
-        let command = "`kubectl delete validatingwebhookconfiguration.admissionregistration.k8s.io drill`";
+        let command = "`kubectl --context YOUR_CONTEXT delete validatingwebhookconfiguration.admissionregistration.k8s.io drill`";
         let created = [done(Phase::Act)];
         assert!(not_undone(&plan, &created, TIME_IS_OVER, &["refused".into()]).contains(command));
         assert!(unknown(&plan, Phase::Undo, &created, 0, "key", "no answer").contains(command));
@@ -394,7 +398,7 @@ mod tests {
             let undo = vec![Step::Patch { object, kind: PatchKind::Strategic, body: prior.clone() }];
             put_back(&Plan { prior, undo, ..ledger::testing::plan("checkout") }, &[])
         };
-        let command = r#"`kubectl patch deployment.apps checkout -n shop --type strategic -p '{"env":[{"name":"LEVEL","value":"info"}]}'`"#;
+        let command = r#"`kubectl --context YOUR_CONTEXT patch deployment.apps checkout -n shop --type strategic -p '{"env":[{"name":"LEVEL","value":"info"}]}'`"#;
         assert!(advice("LEVEL", "info").contains(command));
         assert!(!advice("DB_PASSWORD", "swordfish").contains("kubectl"));
         for value in ["';reboot;'", "`reboot`", "a\nb", "a.".repeat(MAX_PRIOR_CHARS).as_str()] {

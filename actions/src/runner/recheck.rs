@@ -214,7 +214,7 @@ impl Attempt<'_> {
         let who = who.filter(|who| who.person == ask.person);
         let (mut decision, limits) = match &who {
             Some(who) if policy.has_lost_any(who, &ask.oidc_groups) => {
-                (Decision::Refuse { rule: "default".into(), reason: gate::LOST_GROUPS.into() }, Vec::new())
+                (Decision::refuse("default".into(), gate::LOST_GROUPS.into()), Vec::new())
             }
             Some(who) => {
                 let asked = RequestFacts { who, ask, cluster_labels, activity: &activity, now };
@@ -226,13 +226,13 @@ impl Attempt<'_> {
                     "the cluster has changed, and the policy no longer knows {}, who asked for this",
                     ask.actor
                 );
-                (Decision::Refuse { rule: "default".into(), reason }, Vec::new())
+                (Decision::refuse("default".into(), reason), Vec::new())
             }
         };
         if !matches!(decision, Decision::Refuse { .. })
             && let Some(reason) = self.runner.policy.objection(request.id, ask, &shown.plan, now).await
         {
-            decision = Decision::Refuse { rule: gate::COMPLIANCE.into(), reason };
+            decision = Decision::refuse(gate::COMPLIANCE.into(), reason);
         }
         loop {
             let replan = Replan { plan, shown: &shown, decision: &decision, policy: version };

@@ -187,8 +187,8 @@ fn stuck<'a>(set: &Value, pods: &'a [Value], waited: Duration, now: Timestamp) -
     if spec["podManagementPolicy"] == "Parallel" || spec["updateStrategy"]["type"] == "OnDelete" {
         return None;
     }
-    // The controller stops at the first pod that is missing or not ready. It creates a missing pod,
-    // but none after a pod that is not ready.
+    // The StatefulSet controller handles pods in order. It creates the first missing pod only if
+    // all earlier pods are ready.
     let pods = in_order(set, pods);
     let index = pods.iter().position(|pod| !pod.is_some_and(is_ready))?;
     let first = pods[index]?;

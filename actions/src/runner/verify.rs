@@ -31,6 +31,9 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 /// day.
 const TRACED: Duration = Duration::from_secs(60);
 
+/// The object, `None` if it does not exist, or why Petrel could not read it.
+type ReadResult = Result<Option<Value>, String>;
+
 impl Attempt<'_> {
     /// Verifies the plan's conditions within its time limit. The deadline is stored, so it stays
     /// the same if another worker continues.
@@ -65,8 +68,8 @@ impl Attempt<'_> {
             if may_cancel && let Some(by) = self.lease.cancelled() {
                 return Ok(VerifyOutcome::Cancelled(by));
             }
-            let look = self.look(conditions, &mut watched, began.elapsed());
-            let found = if began.elapsed() < TRACED { look.await } else { trace::unseen(look).await };
+            let check = self.check_conditions(conditions, &mut watched, began.elapsed());
+            let found = if began.elapsed() < TRACED { check.await } else { trace::unseen(check).await };
             if let Some(tool) = watched.reverted_by {
                 return Ok(VerifyOutcome::Reverted(tool));
             }
@@ -138,13 +141,13 @@ impl Attempt<'_> {
     }
 
     /// Checks all conditions once, and returns the worst result. Reads each object only once.
-    async fn look(
+    async fn check_conditions(
         &self,
         conditions: &[Condition],
         watched: &mut VerifyState,
         elapsed: Duration,
     ) -> ConditionState {
-        let mut read: Vec<(&ObjectRef, Result<Option<Value>, String>)> = Vec::new();
+        let mut read: Vec<(&ObjectRef, ReadResult)> = Vec::new();
         let mut worst = ConditionState::Holds;
         watched.has_no_answer = false;
         // List the pods only from time to time. During a rollout, only lasting problems matter.
@@ -155,40 +158,12 @@ impl Attempt<'_> {
                 continue;
             };
             if !read.iter().any(|(known, _)| *known == object) {
-                let seen = match self.cluster.get(object).await {
-                    Ok(seen) => Ok(Some(seen)),
-                    Err(ClusterError::NotFound { .. }) => Ok(None),
-                    Err(error) => {
-                        watched.has_no_answer |= is_transient(&error);
-                        Err(error.to_string())
-                    }
-                };
-                read.push((object, seen));
+                read.push((object, self.read_object(object, watched).await));
             }
             let found = match read.iter().find(|(known, _)| *known == object) {
                 Some((_, Ok(seen))) => {
-                    watched.has_lost_job |=
-                        matches!(condition, Condition::JobComplete { .. }) && seen.is_none();
-                    let writes = self.last_writes(object, Timestamp::now());
-                    match (condition, seen, condition::look(condition, seen.as_ref(), writes.as_ref())) {
-                        (Condition::RolloutComplete { .. }, Some(workload), ConditionState::Waiting(why))
-                            if is_due =>
-                        {
-                            Box::pin(self.unblock(object, workload, why, elapsed)).await
-                        }
-                        (Condition::RolloutComplete { .. }, Some(workload), ConditionState::Holds) => {
-                            match Box::pin(self.check_partition(object, workload)).await {
-                                Ok(found) => found,
-                                Err(error) => {
-                                    watched.has_no_answer |= is_transient(&error);
-                                    ConditionState::Inconclusive(format!(
-                                        "its pods cannot be listed: {error}"
-                                    ))
-                                }
-                            }
-                        }
-                        (_, _, found) => found,
-                    }
+                    self.check_object(condition, object, seen.as_ref(), watched, is_due.then_some(elapsed))
+                        .await
                 }
                 Some((_, Err(why))) => ConditionState::Inconclusive(why.clone()),
                 None => continue,
@@ -208,13 +183,7 @@ impl Attempt<'_> {
                 return ConditionState::Fails(why);
             }
         }
-        let rollouts = read.iter().filter_map(|(object, seen)| {
-            let seen = seen.as_ref().ok()?.as_ref()?;
-            Some((generation(seen)?, progress::left(&object.kind, seen)?))
-        });
-        if let Some((generation, left)) = rollouts.reduce(|a, b| (a.0 + b.0, a.1 + b.1)) {
-            watched.advanced |= watched.progress.advances(generation, left);
-        }
+        watched.record_progress(&read);
         if worst != ConditionState::Holds && !is_due {
             return worst;
         }
@@ -231,6 +200,45 @@ impl Attempt<'_> {
             }
         }
         worst
+    }
+
+    async fn read_object(&self, object: &ObjectRef, watched: &mut VerifyState) -> ReadResult {
+        match self.cluster.get(object).await {
+            Ok(seen) => Ok(Some(seen)),
+            Err(ClusterError::NotFound { .. }) => Ok(None),
+            Err(error) => {
+                watched.has_no_answer |= is_transient(&error);
+                Err(error.to_string())
+            }
+        }
+    }
+
+    /// Checks one condition against its object. `due_at` is the time since the start of
+    /// verification, or `None` if it is too early to list the pods of a waiting rollout again.
+    async fn check_object(
+        &self,
+        condition: &Condition,
+        object: &ObjectRef,
+        seen: Option<&Value>,
+        watched: &mut VerifyState,
+        due_at: Option<Duration>,
+    ) -> ConditionState {
+        watched.has_lost_job |= matches!(condition, Condition::JobComplete { .. }) && seen.is_none();
+        let writes = self.last_writes(object, Timestamp::now());
+        let found = condition::look(condition, seen, writes.as_ref());
+        let (Condition::RolloutComplete { .. }, Some(workload)) = (condition, seen) else { return found };
+        match (found, due_at) {
+            (ConditionState::Waiting(why), Some(elapsed)) => {
+                Box::pin(self.unblock(object, workload, why, elapsed)).await
+            }
+            (ConditionState::Holds, _) => {
+                Box::pin(self.check_partition(object, workload)).await.unwrap_or_else(|error| {
+                    watched.has_no_answer |= is_transient(&error);
+                    ConditionState::Inconclusive(format!("its pods cannot be listed: {error}"))
+                })
+            }
+            (found, _) => found,
+        }
     }
 
     /// Returns why conditions that hold say nothing about this run's change of an object.
@@ -268,6 +276,17 @@ struct VerifyState {
 }
 
 impl VerifyState {
+    /// Records whether the rollouts of these objects have advanced since the last check.
+    fn record_progress(&mut self, read: &[(&ObjectRef, ReadResult)]) {
+        let rollouts = read.iter().filter_map(|(object, seen)| {
+            let seen = seen.as_ref().ok()?.as_ref()?;
+            Some((generation(seen)?, progress::left(&object.kind, seen)?))
+        });
+        if let Some((generation, left)) = rollouts.reduce(|a, b| (a.0 + b.0, a.1 + b.1)) {
+            self.advanced |= self.progress.advances(generation, left);
+        }
+    }
+
     /// Returns the deadline after a check. `changed` is the time of the run's last change.
     fn deadline(
         &mut self,

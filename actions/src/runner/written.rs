@@ -221,6 +221,16 @@ mod tests {
     }
 
     #[test]
+    fn a_new_member_of_a_removed_collection_does_not_overwrite_the_removal() {
+        let with = |name: &str| json!({"annotations": {name: "1"}, "env": [{"name": name, "value": "1"}]});
+        let change = patch(&with("a"), &json!({}));
+        assert!(has_values(&change, &json!({})));
+        assert!(has_values(&change, &json!({"annotations": {}, "env": []})));
+        assert!(has_values(&change, &with("other")));
+        assert!(!has_values(&change, &with("a")));
+    }
+
+    #[test]
     fn a_value_that_a_webhook_has_changed_counts_as_written() {
         let pod =
             |image: &str, cpu: &str| json!({"containers": [{"name": "app", "image": image, "cpu": cpu}]});

@@ -104,13 +104,8 @@ static LEADS: LazyLock<Regex> = LazyLock::new(|| {
     regex(&format!(r"(?-u)\b(?:{})", leads.join("|")))
 });
 
-/// Matches passwords that follow a space.
-/// Examples are `.netrc`, SQL, and the configuration of Redis, Keepalived and HAProxy.
-static SPACED: LazyLock<Regex> = LazyLock::new(|| {
-    regex(
-        r"(?-u:\b)(?:(?:login[ \t]+[^ \t]+[ \t]+password|requirepass|masterauth|auth_pass|insecure-password)[ \t]+([^ \t\r\n]+)|(?i-u:password|identified by)[ \t]+'([^']+))",
-    )
-});
+/// Matches passwords in SQL.
+static SQL: LazyLock<Regex> = LazyLock::new(|| regex(r"(?-u:\b)(?i-u:password|identified by)[ \t]+'([^']+)"));
 
 /// Matches a name and its value in forms other than `name=value` and `name: value`. A single
 /// pattern without Unicode classes saves memory in log patrol agents.
@@ -121,15 +116,13 @@ static PAIRS: LazyLock<Regex> = LazyLock::new(|| {
         // The kubelet prints `Name:API_TOKEN,Value:abc` for a container that cannot start.
         r#"(?-u:\b)(?:[Nn]ame|[Kk]ey)\\*["']?:[ \t]*\\*["']?NAME\\*["']?(?:[ \t\r\n,]|\\+[nr])+\\*["']?[Vv]alue\\*["']?:[ \t]*(?:\\*"([^"\r\n]+)|\\*'([^'\r\n]+)|([^"'}\r\n]+))"#,
         // XML elements: `<name>db.password</name><value>abc</value>`, `<password>abc</password>`.
-        // XML attributes: `<add key="ApiToken" value="abc"/>`.
-        r"<name>NAME</name>[ \t\r\n]*<value>([^<]+)",
-        r"<NAME>([^<]+)</",
+        // XML attributes: `<add key="ApiToken" value="abc"/>`, `<entry key="token">abc</entry>`.
+        // Of a CDATA section, the pattern matches only the start.
+        r"<name>NAME</name>[ \t\r\n]*<value>(?:[ \t\r\n]*(<!\[CDATA\[)|([^<]+))",
+        r#"(?:<NAME|(?-u:\b)(?:key|name)=["']NAME["'])>(?:[ \t\r\n]*(<!\[CDATA\[)|([^<]+)</)"#,
         r#"(?-u:\b)(?:key|name)=["']NAME["'][ \t\r\n]+value=["']([^"']+)"#,
         // A function call with a name and a value, as in PHP: `define('DB_PASSWORD', 'abc')`.
         r#"\([ \t]*["']NAME["'],[ \t]*["']([^"']+)"#,
-        // A directive with a name and a value: `ENV API_TOKEN abc`,
-        // `proxy_set_header X-Api-Key abc;`.
-        r#"(?-u:\b)(?:ENV|SetEnv|setenv|proxy_set_header)[ \t]+NAME[ \t]+["']?([^ \t\r\n"';]+)"#,
     ];
     regex(&forms.join("|").replace("NAME", r"([A-Za-z0-9_.-]+)"))
 });
@@ -139,15 +132,25 @@ const MIN_CREDENTIAL_BYTES: usize = 16;
 
 /// Finds the values of [`PAIRS`] whose name means a secret.
 pub fn pairs(text: &str, found: &mut Vec<Range<usize>>) {
-    for pair in PAIRS.captures_iter(text) {
+    let mut from = 0;
+    while let Some(pair) = PAIRS.captures_at(text, from) {
+        from = pair.get(0).map_or(text.len(), |whole| whole.end());
         let mut parts = pair.iter().skip(1).flatten();
         let (Some(name), Some(value)) = (parts.next(), parts.next()) else { continue };
-        // The kubelet prints the source of a variable directly after its value.
-        let secret = value.as_str().split(",ValueFrom:").next().unwrap_or_default();
+        if !is_secret_field(name.as_str()) {
+            continue;
+        }
+        let (start, secret) = if value.as_str() == "<![CDATA[" {
+            let content = text[from..].split("]]>").next().unwrap_or_default();
+            from += content.len();
+            (value.end(), content)
+        } else {
+            // The kubelet prints the source of a variable directly after its value.
+            (value.start(), value.as_str().split(",ValueFrom:").next().unwrap_or_default())
+        };
         let secret = commands(secret).next().map_or(secret, |end| &secret[..end]);
-        if is_secret_field(name.as_str()) && !is_no_secret(secret) {
-            let secret = secret.trim_end_matches(['\\', ' ', '\t']);
-            found.push(value.start()..value.start() + secret.len());
+        if !is_no_secret(secret) {
+            found.push(start..start + secret.trim_end_matches(['\\', ' ', '\t']).len());
         }
     }
 }
@@ -162,7 +165,7 @@ pub fn tokens(text: &str, found: &mut Vec<Range<usize>>) {
         from = end(token.start());
         found.push(token.start()..from);
     }
-    let passwords = SPACED.captures_iter(text).filter_map(|line| line.get(1).or(line.get(2)));
+    let passwords = SQL.captures_iter(text).filter_map(|line| line.get(1));
     found.extend(
         passwords.filter(|password| !is_no_secret(password.as_str())).map(|password| password.range()),
     );

@@ -6,17 +6,21 @@
 //! This module finds a secret only by its name or by a known format.
 
 mod code;
+mod directive;
 mod fields;
 mod form;
+mod link_code;
 mod named;
 mod option;
 mod text;
 mod typed;
 
+pub use link_code::link_codes;
 pub use text::hide;
 pub use typed::hide_typed;
 
 pub(crate) use code::{is_program, may_run};
+pub(crate) use link_code::hide_link_codes;
 pub(crate) use option::CommandParser;
 pub(crate) use text::{find, replace, secret_parts};
 

@@ -67,7 +67,7 @@ const PROSE: [&str; 52] = [
     "x509",
 ];
 
-fn is_prose(value: &str) -> bool {
+pub fn is_prose(value: &str) -> bool {
     let word = value.split([' ', ':', ',']).next().unwrap_or_default();
     PROSE.contains(&word.trim_end_matches('.'))
 }
@@ -103,7 +103,10 @@ pub fn assigned(line: &str, above: Option<&str>, found: &mut Vec<Range<usize>>) 
 fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<usize>> {
     let line = line.trim_end_matches(['\r', '\n']);
     let is_colon = line.as_bytes()[separator] == b':' && !line[separator..].starts_with(":=");
-    let before = line[..separator].trim_end_matches([' ', '\t']);
+    // Makefiles also assign with `?=` and `+=`.
+    let before = &line[..separator];
+    let before = before.strip_suffix(['?', '+']).filter(|_| !is_colon).unwrap_or(before);
+    let before = before.trim_end_matches([' ', '\t']);
     // `user[password]=abc` assigns a value, but `[token-service]: ready` is a message.
     let index = ["]", "%5D", "%5d"].into_iter().find_map(|bracket| before.strip_suffix(bracket));
     let before = index.filter(|_| !is_colon).unwrap_or(before);
@@ -141,7 +144,9 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<u
     let is_first = lead.chars().all(|c| c.is_whitespace() || matches!(c, '+' | '-'));
     let around = lead.chars().last().filter(|c| matches!(c, '"' | '\'' | ';') && unquoted == before);
     let mut value = after.trim_start_matches([' ', '\t']);
-    if around.is_none() && !(is_colon && is_first) {
+    if let Some(literal) = after_type(value).filter(|_| is_colon) {
+        value = literal;
+    } else if around.is_none() && !(is_colon && is_first) {
         value = without_wrapper(value);
     }
     let closing = closing(value).filter(|closing| !is_mixed || *closing != "]");
@@ -164,14 +169,9 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<u
         value = plain(value, ends_word);
     }
     if is_header {
-        // Keep the authentication scheme visible.
-        let scheme = word(value);
-        let credentials = value[scheme.len()..].trim_start_matches([' ', '\t']);
-        if !credentials.is_empty() && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
-        {
-            start += value.len() - credentials.len();
-            value = credentials;
-        }
+        let credentials = without_scheme(value);
+        start += value.len() - credentials.len();
+        value = credentials;
     }
     let is_number = words.ends_with("tokens") && value.bytes().all(|byte| byte.is_ascii_digit());
     let is_prose = is_colon && closing.is_none() && is_prose(value);
@@ -182,6 +182,14 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<u
         && (!is_auth || is_basic(value))
         && (!is_mixed || has(u8::is_ascii_digit) && has(u8::is_ascii_alphabetic));
     is_secret.then(|| start..start + value.len())
+}
+
+/// Returns a header's value without its authentication scheme, which stays visible.
+fn without_scheme(value: &str) -> &str {
+    let scheme = word(value);
+    let credentials = value[scheme.len()..].trim_start_matches([' ', '\t']);
+    let is_scheme = scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    if is_scheme && !credentials.is_empty() { credentials } else { value }
 }
 
 const MAX_WRAPPER_BYTES: usize = 128;
@@ -202,6 +210,15 @@ fn without_wrapper(value: &str) -> &str {
     &value[quote.map_or(0, |quote| quote.start())..]
 }
 
+/// Returns the string literal after a type, as in `password: string = "abc"`.
+fn after_type(value: &str) -> Option<&str> {
+    const TYPES: [&str; 8] =
+        ["string", "String", "str", "&str", "&'static str", "bytes", "SecretStr", "Optional[str]"];
+    let assigned = |name: &&str| value.strip_prefix(*name)?.trim_start_matches(['?', ' ']).strip_prefix('=');
+    let literal = without_wrapper(TYPES.iter().find_map(assigned)?.trim_start());
+    closing(literal).map(|_| literal)
+}
+
 /// Returns true if the value is `user:password` in base64.
 /// The end of the value may be missing, as in a truncated log.
 fn is_basic(value: &str) -> bool {
@@ -210,7 +227,7 @@ fn is_basic(value: &str) -> bool {
 }
 
 /// Returns the text that ends a quoted value or list: `"`, `]`, or `\"` inside another quoted text.
-fn closing(value: &str) -> Option<&str> {
+pub fn closing(value: &str) -> Option<&str> {
     let quote = value.trim_start_matches('\\');
     match quote.chars().next() {
         Some('"' | '\'') => Some(&value[..value.len() - quote.len() + 1]),
@@ -220,7 +237,7 @@ fn closing(value: &str) -> Option<&str> {
 }
 
 /// Returns the text before an unescaped `closing`, or the whole text if there is none.
-fn until<'a>(text: &'a str, closing: &str) -> &'a str {
+pub fn until<'a>(text: &'a str, closing: &str) -> &'a str {
     let mut ends = text.match_indices(closing).map(|(at, _)| at);
     &text[..ends.find(|at| !text[..*at].ends_with('\\')).unwrap_or(text.len())]
 }

@@ -2,7 +2,7 @@
 //! The run time is linear in the length of the text, even for malicious input.
 
 use super::fields::{SecretFields, column};
-use super::{HIDDEN, code, form, is_no_secret, named, option};
+use super::{HIDDEN, code, directive, form, is_no_secret, named, option};
 use patrol::escaped;
 use std::ops::Range;
 
@@ -11,6 +11,11 @@ use std::ops::Range;
 /// Passwords in URLs and credentials in headers are secrets, too.
 pub fn hide(text: &str) -> String {
     replace(text, &find(text), &mut |_| HIDDEN.into())
+}
+
+/// Like [`hide`], but does not take a line of two words, such as `password leak`, for a setting.
+pub(super) fn hide_in_prose(text: &str) -> String {
+    replace(text, &find_with(text, search), &mut |_| HIDDEN.into())
 }
 
 /// Replaces each secret by the text that `hidden` returns for it.
@@ -33,6 +38,19 @@ pub(crate) fn replace(
 
 /// Returns the positions of all secrets, in order and without overlaps.
 pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
+    find_with(text, |text| {
+        let mut found = search(text);
+        directive::two_words(text, &mut found);
+        if text.contains("\\n") {
+            // The replacement has the same length, so the positions stay valid.
+            directive::two_words(&text.replace("\\n", " \n"), &mut found);
+        }
+        found
+    })
+}
+
+/// Runs `search` on the text with and without its terminal colours, and merges the results.
+fn find_with(text: &str, search: fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usize>> {
     let mut found = search(text);
     if let Some(plain) = escaped::decode_colours(text) {
         // End each secret at its last byte, so that the colour after it stays.
@@ -147,6 +165,7 @@ fn in_line(line: &str, above: Option<&str>) -> Vec<Range<usize>> {
         let (start, part, mut found) = (part.start, &line[part], Vec::new());
         named::assigned(part, above, &mut found);
         named::after_flags(part, &mut found);
+        directive::known(part, &mut found);
         form::passwords(part, &mut found);
         option::passwords(part, &mut found);
         found.into_iter().map(move |secret| secret.start + start..secret.end + start)
@@ -322,6 +341,41 @@ mod tests {
     }
 
     #[test]
+    fn secrets_are_hidden_in_configuration_files() {
+        let words = [
+            "[OUTPUT]\n    HTTP_Passwd {}\n    Port 443",
+            "password {}",
+            "DB_PASSWORD {}",
+            "db.password {}",
+            "api_key {};",
+            "bindpw {}",
+            r#"{"a":"port 80\npassword {}\n"}"#,
+            "sentinel auth-pass m {}",
+            "DB_PASSWORD ?= {}",
+            "Header Authorization Bearer {}",
+        ];
+        let phrases = [
+            "password '{}'",
+            r#"set $api_token "{}";"#,
+            r#"<entry key="password">{}</entry>"#,
+            "<password><![CDATA[{}]]></password>",
+            "proxy_set_header Authorization '{}';",
+            r#"SetEnv DB_PASSWORD "{}""#,
+            r#"requirepass "{}""#,
+            r#"const password: string = "{}";"#,
+            r#"http-request set-header Authorization "{}""#,
+            r#"header_up Authorization "{}""#,
+        ];
+        for (places, secret) in [(words, "hunter2"), (phrases, "Bearer a b")] {
+            for place in places {
+                let shown = place.replace("{}", HIDDEN);
+                assert_eq!(hide(&place.replace("{}", secret)), shown);
+                assert_eq!(hide(&shown), shown);
+            }
+        }
+    }
+
+    #[test]
     fn terminal_colours_do_not_disguise_a_secret() {
         for (place, secret) in [
             ("ERR \x1b[36mpassword\x1b[0m={} user=ann", "hunter2"),
@@ -360,6 +414,9 @@ mod tests {
     fn text_without_secrets_is_unchanged() {
         for text in [
             "invalid token, basic auth failed",
+            "password expired\nToken refreshed.\ninvalid token\ntoken mismatch",
+            "Secret shop/db\ntoken-service v2\nmax_tokens 4096\ncredentials {",
+            "Header Authorization is missing",
             "auth: kerberos, auth=none, \"auth\": \"password\"",
             "failed to fetch token: connection refused",
             "cache key=a:b, partition_key=7, max_tokens=4096, used tokens: 150",
@@ -458,6 +515,7 @@ mod tests {
             "session=[x ",
             "name: token, value: sh x ",
             "<token>x",
+            "<token><![CDATA[",
             "<name>token</name>",
             "('token', 'x",
             "ENV token ",

@@ -1,11 +1,12 @@
 //! Hides secrets in lines that people type.
 
-use super::{HIDDEN, hide, is_secret_name, last_name};
+use super::text::hide_in_prose;
+use super::{HIDDEN, is_secret_name, last_name};
 
 /// Commands whose `--key` is the name of a label or taint, not a secret.
 const WITH_PUBLIC_KEY: [&str; 3] = ["label", "taint", "switch-services"];
 
-/// Hides the secrets in a typed line, so that Petrel can record and show it. Unlike [`hide`], hides
+/// Hides the secrets in a typed line, so that Petrel can record and show it. Unlike `hide`, hides
 /// everything from a secret's name to the closing quote, because the end of the secret is unknown.
 pub fn hide_typed(text: &str) -> String {
     match around_public_key(text) {
@@ -49,7 +50,7 @@ fn hide_words(text: &str) -> String {
         }
         hide_next = announces(word);
     }
-    hide(&out)
+    hide_in_prose(&out)
 }
 
 /// Returns true if the next word is a secret, as after `--token` or `token:`.
@@ -111,6 +112,7 @@ mod tests {
             ("the password: hunter2, as agreed", "the password: (hidden) as agreed"),
             ("\"password: hunter2\" y", "\"password: (hidden) y"),
             ("the token has expired", "the token has expired"),
+            ("password leak", "password leak"),
             ("x --password", "x --password"),
             ("  x  ", "  x  "),
             (

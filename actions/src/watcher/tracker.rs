@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of open problems. Further problems are ignored until others end.
 const MAX_OPEN_PROBLEMS: usize = 5_000;
-/// Maximum age of new warnings.
-/// Older ones are ignored, because Kubernetes repeats them while the problem lasts.
+/// The tracker ignores warnings older than this. Kubernetes repeats a warning while its problem
+/// lasts.
 const MAX_AGE: SignedDuration = SignedDuration::from_mins(2);
 
 #[derive(Clone, Debug, PartialEq)]

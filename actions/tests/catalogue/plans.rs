@@ -114,6 +114,7 @@ async fn a_rollback_to_a_revision_that_was_rolled_back_needs_a_person_or_its_num
     assert_eq!(plan.blast.with_person, None);
     let notes = plan.blast.notes;
     assert!(notes[0].starts_with("this brings back a release that was rolled back; "), "{notes:?}");
+    assert!(notes[0].contains("revision 2 (1.42)"), "{notes:?}");
 
     // The fault returns, as in a second drill. Healing may roll back to the good revision again.
     release("1.42").await;

@@ -103,6 +103,39 @@ async fn undo_restores_exactly_the_changed_fields() {
 }
 
 #[tokio::test]
+async fn undo_keeps_what_others_have_added_to_a_new_collection() {
+    let environment = Environment::shop().await;
+    let requests = "/spec/template/spec/containers/0/resources/requests";
+    let plan = environment.plan("set-resources deploy/web --requests cpu=1").await.unwrap();
+    environment.take(&plan.steps).await;
+    environment.set("Deployment", "web", &format!("{requests}/memory"), json!("64Mi"));
+    environment.take(&plan.undo).await;
+    assert_eq!(environment.object("Deployment", "web").pointer(requests), Some(&json!({"memory": "64Mi"})));
+}
+
+#[tokio::test]
+async fn a_rollback_of_the_first_variable_and_annotation_and_its_undo_keep_those_of_others() {
+    let environment = Environment::shop().await;
+    let template = || environment.object("Deployment", "web")["spec"]["template"].clone();
+    let add = |name: &str| {
+        let mut new = template();
+        new["metadata"]["annotations"] = json!({name: "1"});
+        new["spec"]["containers"][0]["env"] = json!([{"name": name, "value": "1"}]);
+        environment.set("Deployment", "web", "/spec/template", new);
+    };
+    let first = template();
+    add("A");
+    environment.practice.settled().await;
+    let plan = environment.plan("rollback deploy/web --to 1").await.unwrap();
+    environment.take(&plan.steps).await;
+    assert_eq!(template(), first, "no empty collection remains");
+    add("OTHER");
+    environment.take(&plan.undo).await;
+    assert_eq!(template()["metadata"]["annotations"], json!({"A": "1", "OTHER": "1"}));
+    assert_eq!(template()["spec"]["containers"][0]["env"].as_array().unwrap().len(), 2);
+}
+
+#[tokio::test]
 async fn the_step_makes_the_change_that_the_dry_run_showed() {
     for line in PATCHING {
         let environment = Environment::shop().await;

@@ -65,7 +65,7 @@ async fn a_request_that_is_refused_because_of_its_plan_is_stored_with_the_reason
     let env = Environment::new("refused", &format!("{RULES}{small}")).await;
     let request = env.request(ask("console:joe", "pause", "checkout", json!({}))).await;
     assert_eq!(env.stored(request.id).await.state, RequestState::Refused);
-    let Decision::Refuse { rule, reason } = &request.decision else { panic!("{:?}", request.decision) };
+    let Decision::Refuse { rule, reason, .. } = &request.decision else { panic!("{:?}", request.decision) };
     assert_eq!(rule, "default");
     assert_eq!(request.note.as_ref(), Some(reason));
 }

@@ -262,7 +262,7 @@ fn an_explanation_lists_every_evaluated_freeze_cap_and_rule() {
 #[test]
 fn without_a_matching_rule_a_request_is_refused_with_a_hint() {
     let explained = Case::new("console:ann", "restart").explained(&policy(""));
-    let Decision::Refuse { rule, reason } = explained.decision else { panic!("{explained:?}") };
+    let Decision::Refuse { rule, reason, .. } = explained.decision else { panic!("{explained:?}") };
     assert_eq!(rule, actions::policy::DEFAULT_RULE);
     assert!(reason.contains("action = \"restart\""), "{reason}");
 }
@@ -401,7 +401,7 @@ fn a_plan_that_needs_a_person_is_not_allowed_without_approval() {
     case.plan.blast.with_person = Some("revision 2 was rolled back".to_string());
     assert_eq!(case.short(&both), "1 of sre by r");
     let explained = case.explained(&policy(allow));
-    let Decision::Refuse { rule, reason } = explained.decision else { panic!("{explained:?}") };
+    let Decision::Refuse { rule, reason, .. } = explained.decision else { panic!("{explained:?}") };
     assert_eq!(rule, actions::policy::DEFAULT_RULE);
     assert!(reason.contains("revision 2 was rolled back"), "{reason}");
     // The change needs a person's approval, so the refusal suggests a rule with `approve` and not
@@ -502,5 +502,5 @@ fn a_rule_that_is_named_like_a_freeze_does_not_offer_break_glass() {
     );
     let decision = Case::new("console:ann", "restart").explained(&policy).decision;
     let reason = "The rule \"freeze dryer\" refuses this.".into();
-    assert_eq!(decision, Decision::Refuse { rule: "freeze dryer".into(), reason });
+    assert_eq!(decision, Decision::refuse("freeze dryer".into(), reason));
 }

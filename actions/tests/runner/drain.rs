@@ -97,7 +97,7 @@ async fn a_drain_waits_for_the_pods_of_a_namespace_that_is_being_deleted() {
     let _runner = env.runner("w1").await;
     let id = env.ask("drain node/node-1 --force").await;
     let progress = || async { env.view(id).await.run?.progress };
-    assert_eq!(eventually("the progress", progress).await, "0 of 1 pods have moved");
+    assert_eq!(eventually("the progress", progress).await, "1 pod remains");
     assert!(env.practice.delete(WEBHOOK.0, WEBHOOK.1, None, "gate"));
     env.ends(id, RequestState::Succeeded).await;
 }

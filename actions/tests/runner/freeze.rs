@@ -57,12 +57,12 @@ async fn when_a_freeze_ends_no_more_runs_begin_than_a_cap_allows() {
     let most = async {
         let mut most = 0;
         loop {
-            let mut at_work = 0;
+            let mut running = 0;
             for id in &ids {
                 let state = env.view(*id).await.request.state;
-                at_work += u32::from(matches!(state, RequestState::Running | RequestState::Verifying));
+                running += u32::from(matches!(state, RequestState::Running | RequestState::Verifying));
             }
-            most = most.max(at_work);
+            most = most.max(running);
             assert!(most <= 1, "{most} at once");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

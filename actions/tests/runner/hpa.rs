@@ -143,7 +143,7 @@ async fn a_proposal_changes_the_autoscaler_once_and_can_be_undone() {
     surge.store(true, SeqCst);
     let seen = watch.measure(&env.cluster(), &bounds, hour).await.unwrap().expect("a forecast");
     let outside = seen.outside(&bounds).expect("drift").to_string();
-    assert!(outside.starts_with("capacity was short for "), "{outside}");
+    assert!(outside.starts_with("the load exceeded the capacity for "), "{outside}");
     surge.store(false, SeqCst);
     assert!(watch.hpa(&env.cluster()).await.unwrap().is_some(), "as proposed");
 

@@ -33,6 +33,23 @@ async fn a_pod_that_cannot_start_is_replaced_after_a_rollback_and_an_undo() {
 }
 
 #[tokio::test]
+async fn a_rollback_of_a_statefulset_to_a_temporary_image_needs_approval_or_its_number() {
+    let env = Environment::new("runner_temporary_revision").await;
+    env.practice.apply(set("StatefulSet", "shop/db:1"));
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    let temporary = env.ask("set-image sts/db app=shop/db:2 --for 1h").await;
+    super::steps::paused(&env, temporary).await;
+    env.ends(env.ask("restart sts/db").await, RequestState::Succeeded).await;
+    env.cancel(temporary).await;
+    env.ends(temporary, RequestState::Succeeded).await;
+    let plan = env.planned("rollback sts/db", |_| {}).await.plan;
+    assert!(plan.blast.with_person.as_ref().is_some_and(|why| why.contains("temporary or undone")));
+    let plan = env.planned("rollback sts/db --to 3", |_| {}).await.plan;
+    assert!(plan.blast.with_person.is_none());
+}
+
+#[tokio::test]
 async fn a_temporary_change_that_stays_in_a_pod_with_updates_on_delete_ends_as_unknown() {
     let env = Environment::new("runner_on_delete").await;
     let mut db = set("StatefulSet", "shop/db:1");

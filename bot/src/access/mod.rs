@@ -90,8 +90,8 @@ impl App {
         let guard = &card.guard;
         card.buttons.retain(|button| self.may_click(who, guard, &button.id, now));
         // Show an approver "Deny" instead of "Cancel", which is for the requester.
-        if card.buttons.iter().any(|button| button.id == "deny") {
-            card.buttons.retain(|button| button.id != "cancel");
+        if card.buttons.iter().any(|button| button.is(ButtonAction::Deny)) {
+            card.buttons.retain(|button| !button.is(ButtonAction::Cancel));
         }
         card
     }
@@ -371,7 +371,7 @@ pub fn allows_button(room: &Room, button: &Button) -> bool {
 /// Removes the buttons that a room does not allow. If "Approve" is among them, the text says where
 /// people can approve.
 pub fn with_allowed_buttons(room: &Room, mut card: Card) -> Card {
-    let can_approve = |card: &Card| card.buttons.iter().any(|button| button.id == "approve");
+    let can_approve = |card: &Card| card.buttons.iter().any(|button| button.is(ButtonAction::Approve));
     let waits = can_approve(&card);
     card.buttons.retain(|button| allows_button(room, button));
     card.incident = card.incident.map(|incident| Box::new(with_allowed_buttons(room, *incident)));
@@ -408,7 +408,7 @@ pub fn only_for_you(card: Card) -> Card {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cards::{Code, Tone};
+    use crate::cards::{ButtonStyle, Code, Tone};
 
     #[test]
     fn a_page_collects_visible_rows_from_several_batches() {
@@ -440,8 +440,9 @@ mod tests {
         let (log, fix, reason) = ("Log of", "Fix", "Why fixes stopped");
         let fields =
             [log, fix, reason, "Reason", "Severity"].map(|label| (label.to_string(), "x".to_string()));
-        let code = Some(Code { language: "text".into(), text: "a line".into() });
-        let buttons = vec![Button { part: Some(GuardedPart::Past), ..Button::new("any", "Show", "plain") }];
+        let code = Some(Code::plain("a line".into()));
+        let buttons =
+            vec![Button { part: Some(GuardedPart::Past), ..Button::new("any", "Show", ButtonStyle::Plain) }];
         let card = Card { guard, code, buttons, fields: fields.to_vec(), ..Card::titled(Tone::Bad, "Sick") };
         for (allowed, shown, has_code) in [
             ("logs", vec![log, "Severity"], true),
@@ -465,6 +466,12 @@ mod tests {
             let shown = request_card_in(&Place(place.into()), &request, card.clone());
             assert_eq!(shown.fields.len(), count, "{place}");
         }
+    }
+
+    #[test]
+    fn a_hidden_card_has_no_news() {
+        let news = Some(crate::cards::News::BreakGlass { change: "restart".into() });
+        assert_eq!(title_and_link(Card { news, ..Card::titled(Tone::Urgent, "Restart") }).news, None);
     }
 
     #[test]

@@ -6,14 +6,14 @@
 
 use crate::cards::card::{Button, Card};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use ledger::{Digest, RequestId};
+use ledger::{Digest, SubjectId};
 use sha2::{Digest as _, Sha256};
 
 /// Maximum length of a button's id.
 const MAX_ID: usize = 24;
 /// Length of the checksum in bytes.
 const CHECKSUM: usize = 5;
-/// Length of the binary token in bytes: flags, request id, digest, checksum.
+/// Length of the binary token in bytes: flags, subject, digest, checksum.
 const BYTES: usize = 1 + 16 + 32 + CHECKSUM;
 
 const WANTS_REASON: u8 = 1;
@@ -23,7 +23,7 @@ const WANTS_TYPED: u8 = 2;
 pub struct ButtonToken {
     /// The button's id: lower-case letters, digits and dashes.
     pub button: String,
-    pub request: RequestId,
+    pub subject: SubjectId,
     /// The digest of the plan that the card showed (G3).
     pub digest: Digest,
     pub wants_reason: bool,
@@ -36,12 +36,11 @@ pub struct ButtonToken {
 pub struct InvalidButtonToken;
 
 impl ButtonToken {
-    /// Creates the token of a card's button. Returns `None` if the card does not belong to a
-    /// request.
+    /// Creates the token of a card's button. Returns `None` if the card has no subject.
     pub fn of(card: &Card, button: &Button) -> Option<ButtonToken> {
         Some(ButtonToken {
             button: button.id.clone(),
-            request: card.request?,
+            subject: card.subject?,
             digest: card.digest.as_ref()?.parse().ok()?,
             wants_reason: button.wants_reason,
             wants_typed: button.wants_typed.is_some(),
@@ -52,7 +51,7 @@ impl ButtonToken {
     pub fn encode(&self) -> String {
         let mut bytes = Vec::with_capacity(BYTES);
         bytes.push(u8::from(self.wants_reason) * WANTS_REASON + u8::from(self.wants_typed) * WANTS_TYPED);
-        bytes.extend(self.request.0.as_bytes());
+        bytes.extend(self.subject.0.as_bytes());
         bytes.extend(self.digest.0);
         bytes.extend(checksum(&self.button, &bytes));
         format!("{}.{}", self.button, URL_SAFE_NO_PAD.encode(bytes))
@@ -69,11 +68,11 @@ impl ButtonToken {
         if !is_id || sum != checksum(button, content) || content[0] & !(WANTS_REASON | WANTS_TYPED) != 0 {
             return Err(InvalidButtonToken);
         }
-        let request = uuid::Uuid::from_slice(&content[1..17]).map_err(|_| InvalidButtonToken)?;
+        let subject = uuid::Uuid::from_slice(&content[1..17]).map_err(|_| InvalidButtonToken)?;
         let digest = content[17..].try_into().map_err(|_| InvalidButtonToken)?;
         Ok(ButtonToken {
             button: button.to_string(),
-            request: RequestId(request),
+            subject: SubjectId(subject),
             digest: Digest(digest),
             wants_reason: content[0] & WANTS_REASON != 0,
             wants_typed: content[0] & WANTS_TYPED != 0,
@@ -93,9 +92,9 @@ mod tests {
 
     fn token() -> impl Strategy<Value = ButtonToken> {
         let parts = ("[a-z][a-z0-9-]{0,23}", any::<u128>(), any::<[u8; 32]>(), any::<bool>(), any::<bool>());
-        parts.prop_map(|(button, request, digest, wants_reason, wants_typed)| {
-            let (request, digest) = (RequestId(uuid::Uuid::from_u128(request)), Digest(digest));
-            ButtonToken { button, request, digest, wants_reason, wants_typed }
+        parts.prop_map(|(button, subject, digest, wants_reason, wants_typed)| {
+            let (subject, digest) = (SubjectId(uuid::Uuid::from_u128(subject)), Digest(digest));
+            ButtonToken { button, subject, digest, wants_reason, wants_typed }
         })
     }
 

@@ -34,10 +34,24 @@ pub struct ClusterBadge {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepLine {
-    /// One of `waiting`, `working`, `done`, `failed` and `unknown`.
-    pub state: String,
+    pub state: StepLineState,
     /// A description such as `change Deployment checkout`.
     pub text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StepLineState {
+    Waiting,
+    Working,
+    Done,
+    Failed,
+    /// The step was skipped, or its request ended before it.
+    #[serde(rename = "not_run")]
+    NotRun,
+    /// Also stands for the states of newer versions of Petrel.
+    #[serde(other)]
+    Unknown,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,7 +96,7 @@ impl Table {
     /// Returns the first cell and the path of each row that has a link. Interfaces whose tables
     /// cannot contain links list these below the table. Skips rows with characters that a platform
     /// could read as markup.
-    pub fn ways(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn row_links(&self) -> impl Iterator<Item = (&str, &str)> {
         let plain = |text: &str, also: &str| {
             (1..=200).contains(&text.len())
                 && text.chars().all(|c| c.is_ascii_alphanumeric() || also.contains(c))
@@ -103,9 +117,37 @@ pub struct Picture {
 /// A monospaced block of text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Code {
-    /// Either `diff` or `text`.
-    pub language: String,
+    pub language: CodeLanguage,
     pub text: String,
+}
+
+impl Code {
+    pub fn plain(text: String) -> Code {
+        Code { language: CodeLanguage::Text, text }
+    }
+
+    pub fn diff(text: String) -> Code {
+        Code { language: CodeLanguage::Diff, text }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CodeLanguage {
+    Diff,
+    /// Also stands for the languages of newer versions of Petrel.
+    #[serde(other)]
+    Text,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ButtonStyle {
+    Primary,
+    Danger,
+    /// Also stands for the styles of newer versions of Petrel.
+    #[serde(other)]
+    Plain,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,13 +156,12 @@ pub struct Button {
     /// `approve`.
     pub id: String,
     pub label: String,
-    /// One of `primary`, `danger` and `plain`.
-    pub style: String,
+    pub style: ButtonStyle,
     pub wants_reason: bool,
     /// The form asks the person to type this text, which is the name of a protected cluster.
     pub wants_typed: Option<String>,
     /// The command that a click sends, as if the person had typed it. If there is no command, a
-    /// click is a decision on [`Card::request`].
+    /// click is a decision on [`Card::subject`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line: Option<String>,
     /// The console page that a click opens.
@@ -150,24 +191,44 @@ pub enum ButtonAction {
 }
 
 impl ButtonAction {
+    const ALL: [ButtonAction; 13] = [
+        ButtonAction::Approve,
+        ButtonAction::Deny,
+        ButtonAction::Cancel,
+        ButtonAction::Retry,
+        ButtonAction::Skip,
+        ButtonAction::Undo,
+        ButtonAction::PullRequest,
+        ButtonAction::Details,
+        ButtonAction::TakeOver,
+        ButtonAction::HandBack,
+        ButtonAction::Silence,
+        ButtonAction::AcceptDrift,
+        ButtonAction::Restore,
+    ];
+
+    /// Returns the id of the action's button. Ids never change, because posted cards contain them.
+    pub fn id(self) -> &'static str {
+        match self {
+            ButtonAction::Approve => "approve",
+            ButtonAction::Deny => "deny",
+            ButtonAction::Cancel => "cancel",
+            ButtonAction::Retry => "retry",
+            ButtonAction::Skip => "skip",
+            ButtonAction::Undo => "undo",
+            ButtonAction::PullRequest => "pull-request",
+            ButtonAction::Details => "details",
+            ButtonAction::TakeOver => "take",
+            ButtonAction::HandBack => "give-back",
+            ButtonAction::Silence => "silence",
+            ButtonAction::AcceptDrift => "drift-accept",
+            ButtonAction::Restore => "restore",
+        }
+    }
+
     /// Returns the action of the button with this id.
     pub fn of(id: &str) -> Option<ButtonAction> {
-        Some(match id {
-            "approve" => ButtonAction::Approve,
-            "deny" => ButtonAction::Deny,
-            "cancel" => ButtonAction::Cancel,
-            "retry" => ButtonAction::Retry,
-            "skip" => ButtonAction::Skip,
-            "undo" => ButtonAction::Undo,
-            "pull-request" => ButtonAction::PullRequest,
-            "details" => ButtonAction::Details,
-            "take" => ButtonAction::TakeOver,
-            "give-back" => ButtonAction::HandBack,
-            "silence" => ButtonAction::Silence,
-            "drift-accept" => ButtonAction::AcceptDrift,
-            "restore" => ButtonAction::Restore,
-            _ => return None,
-        })
+        ButtonAction::ALL.into_iter().find(|action| action.id() == id)
     }
 
     pub fn is_about_incident(self) -> bool {
@@ -176,11 +237,11 @@ impl ButtonAction {
 }
 
 impl Button {
-    pub fn new(id: &str, label: &str, style: &str) -> Button {
+    pub fn new(id: &str, label: &str, style: ButtonStyle) -> Button {
         Button {
             id: id.into(),
             label: label.into(),
-            style: style.into(),
+            style,
             wants_reason: false,
             wants_typed: None,
             line: None,
@@ -190,8 +251,33 @@ impl Button {
     }
 
     pub fn command(id: &str, label: &str, line: String) -> Button {
-        Button { line: Some(line), ..Button::new(id, label, "plain") }
+        Button { line: Some(line), ..Button::new(id, label, ButtonStyle::Plain) }
     }
+
+    pub fn action(action: ButtonAction, label: &str, style: ButtonStyle) -> Button {
+        Button::new(action.id(), label, style)
+    }
+
+    pub fn is(&self, action: ButtonAction) -> bool {
+        self.id == action.id()
+    }
+}
+
+/// What the console's menu says about an unread card. It contains only parts of the card's title,
+/// so it needs no permission of its own (G13).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub enum News {
+    /// Tells the requester what has happened to their request.
+    Update {
+        change: String,
+        /// A few words without the approvers, such as `done in 5 s`.
+        result: String,
+        /// The request was denied, and [`Card::text`] is the reason.
+        is_denial: bool,
+    },
+    /// Tells everybody but the requester that a break-glass request has a run.
+    BreakGlass { change: String },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -217,15 +303,15 @@ pub struct Card {
     pub footer: Option<String>,
     /// The path of a console page, such as `/requests/<id>`.
     pub link: Option<String>,
-    /// The request that the buttons act on. The card of an incident stores the incident's id in
-    /// this field.
-    pub request: Option<ledger::RequestId>,
+    /// What the buttons act on.
+    #[serde(rename = "request")]
+    pub subject: Option<ledger::SubjectId>,
     /// The digest of the shown plan in hexadecimal. Each click sends it, so that an approval covers
     /// exactly this plan (G3).
     pub digest: Option<String>,
     /// The card contains a secret. Petrel deletes its text after delivering it.
-    #[serde(default)]
-    pub once: bool,
+    #[serde(default, rename = "once")]
+    pub has_secret: bool,
     /// Nobody needs to act on this card any more. Interfaces may show only its title and status
     /// until a person opens it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -234,6 +320,8 @@ pub struct Card {
     /// form.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<Box<Card>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub news: Option<News>,
     /// The permissions that reading the card needs.
     #[serde(default, skip_serializing_if = "Guard::is_open")]
     pub guard: Guard,
@@ -255,11 +343,12 @@ impl Card {
             buttons: Vec::new(),
             footer: None,
             link: None,
-            request: None,
+            subject: None,
             digest: None,
-            once: false,
+            has_secret: false,
             finished: false,
             incident: None,
+            news: None,
             guard: Guard::default(),
         }
     }
@@ -305,11 +394,11 @@ impl Card {
     }
 
     /// Returns how many of the card's first fields a reader needs to decide what to do.
-    pub fn points(&self) -> usize {
-        let is_point = |label: &str| {
-            POINTS.contains(&label) || GuardedField::of(label).is_some_and(GuardedField::is_point)
+    pub fn key_field_count(&self) -> usize {
+        let is_key_field = |label: &str| {
+            KEY_FIELDS.contains(&label) || GuardedField::of(label).is_some_and(GuardedField::is_key_field)
         };
-        self.fields.iter().take_while(|(label, _)| is_point(label)).count()
+        self.fields.iter().take_while(|(label, _)| is_key_field(label)).count()
     }
 
     /// Returns the fields without [`Card::log_field`]. Interfaces draw that field directly above
@@ -328,12 +417,12 @@ impl Card {
     pub fn short_incident(&self) -> Option<Card> {
         let incident = self.incident.as_deref()?;
         Some(Card {
-            fields: incident.fields[..incident.points()].to_vec(),
+            fields: incident.fields[..incident.key_field_count()].to_vec(),
             buttons: incident.buttons.clone(),
             status: incident.status.clone(),
             text: incident.text.clone(),
             link: incident.link.clone(),
-            request: incident.request,
+            subject: incident.subject,
             digest: incident.digest.clone(),
             ..Card::titled(incident.tone, &incident.title)
         })
@@ -342,9 +431,15 @@ impl Card {
 
 pub const IMPACT: &str = "Impact";
 pub const WARNING: &str = "Warning";
+pub const STARTS: &str = "Starts";
+pub const WHY: &str = "Why";
+pub const REQUESTED_BY: &str = "Requested by";
+pub const ERROR_BUDGET: &str = "Error budget";
+pub const ON_CALL_NOW: &str = "On call now";
+pub const CAN_APPROVE: &str = "Can approve";
 /// Labels of the fields that approvers need for their decision.
-const POINTS: [&str; 8] =
-    [IMPACT, WARNING, "Starts", "Why", "Requested by", "Error budget", "On call now", "Can approve"];
+const KEY_FIELDS: [&str; 8] =
+    [IMPACT, WARNING, STARTS, WHY, REQUESTED_BY, ERROR_BUDGET, ON_CALL_NOW, CAN_APPROVE];
 
 /// A field that needs an extra permission. A stored card identifies the field only by its label,
 /// because earlier versions of Petrel read a field as a pair of texts and hide it by its label.
@@ -399,7 +494,7 @@ impl GuardedField {
     }
 
     /// Whether a reader needs the field to decide what to do.
-    fn is_point(self) -> bool {
+    fn is_key_field(self) -> bool {
         !matches!(self, GuardedField::LogOf | GuardedField::Fix)
     }
 }
@@ -470,6 +565,23 @@ mod tests {
     }
 
     #[test]
+    fn a_card_keeps_its_stored_form_and_accepts_values_of_newer_versions() {
+        let stored = |language: &str, state: &str, style: &str| {
+            serde_json::json!({
+                "tone": "good", "title": "Restart", "status": null, "cluster": null, "text": null,
+                "fields": [], "table": null, "picture": null, "footer": null, "link": null,
+                "request": "0199c0de-7abc-7def-8123-456789abcdef", "digest": null, "once": false,
+                "code": {"language": language, "text": "x"},
+                "steps": [{"state": state, "text": "x"}],
+                "buttons": [{"id": "a", "label": "A", "style": style, "wants_reason": false, "wants_typed": null}],
+            })
+        };
+        let again = |json| serde_json::json!(serde_json::from_value::<Card>(json).unwrap());
+        assert_eq!(again(stored("diff", "done", "danger")), stored("diff", "done", "danger"));
+        assert_eq!(again(stored("new", "new", "new")), stored("text", "unknown", "plain"));
+    }
+
+    #[test]
     fn text_between_two_backticks_is_code() {
         assert_eq!(
             pieces("`requests` lists all; `request 1` one."),
@@ -498,6 +610,6 @@ mod tests {
             ["019a-b", "<b>", "[x](y)", "019c", "", "019d"].map(|cell| vec![cell.to_string()]).to_vec();
         let links = ["/requests/1", "/requests/2", "/requests/3", "//evil.example)", "/requests/5"];
         let table = Table { header: Vec::new(), rows, links: links.map(String::from).to_vec() };
-        assert_eq!(table.ways().collect::<Vec<_>>(), [("019a-b", "/requests/1")]);
+        assert_eq!(table.row_links().collect::<Vec<_>>(), [("019a-b", "/requests/1")]);
     }
 }

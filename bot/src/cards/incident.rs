@@ -4,10 +4,10 @@ use crate::{
     access::{Guard, GuardedPart, guard},
     app::App,
     cards::{
-        card::{Button, Card, GuardedField, Tone},
+        card::{Button, ButtonAction, ButtonStyle, Card, GuardedField},
         draw, objective, picture, request,
     },
-    timeline::{self, TimelineLine, TimelineSubject},
+    timeline::{self, TimelineLine, TimelineObject, TimelineSubject},
 };
 use actions::{objects::WORKLOADS, policy::Access};
 use heal::react::people::silence_of;
@@ -85,7 +85,7 @@ fn show_silence(card: &mut Card, id: IncidentId, silence: &Silence) {
     let until = draw::time(silence.until);
     let note = format!("Silenced by {} until {until}: no fixes, and nobody is called.", silence.by);
     card.prepend_text(note);
-    if let Some(button) = card.buttons.iter_mut().find(|button| button.id == "silence") {
+    if let Some(button) = card.buttons.iter_mut().find(|button| button.is(ButtonAction::Silence)) {
         *button = Button::command("end-silence", "End silence", format!("silence {} --end", id.short()));
     }
 }
@@ -101,17 +101,26 @@ fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: 
     let has_no_rule =
         handling.execution.is_none() && (handling.note.is_some() || handling.stop_reason.is_some());
     let mut buttons = Vec::new();
-    if let Some(TimelineSubject { cluster, namespace: Some(namespace), object: Some((kind, name)) }) =
-        &subject
+    if let Some(TimelineSubject {
+        cluster,
+        namespace: Some(namespace),
+        object: Some(TimelineObject { kind, name }),
+    }) = &subject
         && WORKLOADS.contains(&kind.as_str())
         && is_open
     {
         let policy = app.policy.current();
         let may_fix = |action: &str| has_no_rule && policy.enables_action(action);
         let usual = [
-            ("rollback", "Roll back", "primary", Some(GuardedPart::Past), can_go_back && may_fix("rollback")),
-            ("restart", "Restart", "plain", None, may_fix("restart")),
-            ("logs", "Show logs", "plain", Some(GuardedPart::Log), true),
+            (
+                "rollback",
+                "Roll back",
+                ButtonStyle::Primary,
+                Some(GuardedPart::Past),
+                can_go_back && may_fix("rollback"),
+            ),
+            ("restart", "Restart", ButtonStyle::Plain, None, may_fix("restart")),
+            ("logs", "Show logs", ButtonStyle::Plain, Some(GuardedPart::Log), true),
         ];
         let fitting = usual.into_iter().filter(|(.., fits)| *fits);
         buttons.extend(fitting.map(|(command, label, style, part, _)| {
@@ -122,10 +131,10 @@ fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: 
     if app.config.investigate.is_some() && is_open {
         buttons.push(Button::command("why", "Investigate", format!("why {}", incident.id)));
     }
-    let page = subject.and_then(|subject| Some((subject.page()?, subject.object?.0.to_lowercase())));
+    let page = subject.and_then(|subject| Some((subject.page()?, subject.object?.kind.to_lowercase())));
     buttons.extend(page.map(|(page, kind)| Button {
         link: Some(page),
-        ..Button::new("open", &format!("Show {kind}"), "plain")
+        ..Button::new("open", &format!("Show {kind}"), ButtonStyle::Plain)
     }));
     buttons
 }
@@ -133,7 +142,7 @@ fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: 
 /// Returns the target of an earlier fix, unless it is the object of this incident.
 fn other_object<'a>(incident: &Incident, target: Option<&'a Target>) -> Option<&'a Target> {
     let own = TimelineSubject::of_incident(&incident.group).and_then(|subject| subject.object);
-    target.filter(|target| own != Some((target.kind.clone(), target.name.clone())))
+    target.filter(|target| own.as_ref().is_none_or(|own| own.kind != target.kind || own.name != target.name))
 }
 
 /// Whether a fix that helped earlier can apply to this incident. A rollback of another workload
@@ -167,7 +176,7 @@ fn last_fix(helped: &Helped, other: Option<&Target>) -> Button {
         None => format!("Show last {}", helped.action),
     };
     let link = Some(format!("/requests/{}", helped.last.0));
-    Button { link, part: Some(GuardedPart::Past), ..Button::new("last-fix", &label, "plain") }
+    Button { link, part: Some(GuardedPart::Past), ..Button::new("last-fix", &label, ButtonStyle::Plain) }
 }
 
 /// Returns the card of a running or proposed fix with its incident attached below. After the fix
@@ -197,8 +206,7 @@ fn with_past(
         let by = change.by.as_ref().map(|by| format!(" (by {by})")).unwrap_or_default();
         // Omit the progress of a running change, because the card may not be updated when the
         // change ends.
-        let (running, _) = change.text.rsplit_once(": ").unwrap_or((&change.text, ""));
-        let text = if change.tone == Tone::Working && !change.is_pending { running } else { &change.text };
+        let text = change.without_progress.as_ref().unwrap_or(&change.text);
         format!("{} {when}: {}{by}", draw::length(distance.abs()), only_new_tag(text))
     };
     let fix = |(Helped { action, helped, tried, last }, target): &(Helped, Option<Target>)| {
@@ -232,6 +240,7 @@ fn only_new_tag(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cards::Tone;
     use actions::policy::Scope;
     use jiff::SignedDuration;
     use serde_json::json;
@@ -282,7 +291,8 @@ mod tests {
             Card { fields, guard: Guard::incident(&incident.group), ..Card::titled(Tone::Bad, "Sick") };
         let text = "rollback cart: verifying";
         let by_hand = TimelineLine::new(began + SignedDuration::from_secs(60), text, drained.into());
-        let by_hand = TimelineLine { by: Some("bob".into()), tone: Tone::Working, ..by_hand };
+        let without_progress = Some("rollback cart".into());
+        let by_hand = TimelineLine { by: Some("bob".into()), without_progress, ..by_hand };
         let target = |name: &str| Some(Target::new("prod", Some("shop"), "Deployment", name));
         let elsewhere = Helped { action: "rollback".into(), helped: 1, tried: 1, last };
         let helped = [(helped, target("cart")), (elsewhere, target("web"))];

@@ -15,7 +15,7 @@ pub mod visible;
 
 pub use button_token::{ButtonToken, InvalidButtonToken};
 pub use card::{
-    Button, ButtonAction, Card, ClusterBadge, Code, GuardedField, Picture, Piece, StepLine, Table, Tone,
-    pieces, quoted,
+    Button, ButtonAction, ButtonStyle, Card, ClusterBadge, Code, CodeLanguage, GuardedField, News, Picture,
+    Piece, STARTS, StepLine, StepLineState, Table, Tone, WARNING, pieces, quoted,
 };
 pub use listed::ListedRequest;

@@ -1,6 +1,7 @@
 //! Error budgets on the cards of incidents and requests.
 
 use crate::app::App;
+use crate::cards::card::ERROR_BUDGET;
 use heal::objective::ObjectiveState;
 use ledger::{Target, incident::Group};
 use std::collections::BTreeSet;
@@ -9,7 +10,7 @@ use std::collections::BTreeSet;
 pub fn budgets(app: &App, workloads: &BTreeSet<String>) -> Option<(String, String)> {
     let all = app.healer.objectives.of(workloads);
     let line = |state: &ObjectiveState| format!("{state} (objective \"{}\")", state.objective.name);
-    (!all.is_empty()).then(|| ("Error budget".into(), all.iter().map(line).collect::<Vec<_>>().join("\n")))
+    (!all.is_empty()).then(|| (ERROR_BUDGET.into(), all.iter().map(line).collect::<Vec<_>>().join("\n")))
 }
 
 /// Returns the workload of an incident, as input for [`budgets`].

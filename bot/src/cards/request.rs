@@ -4,7 +4,7 @@
 use crate::access::needs::wanted_votes;
 use crate::access::{Guard, GuardedPart};
 use crate::app::App;
-use crate::cards::card::{Button, Card, GuardedField};
+use crate::cards::card::{Button, ButtonAction, ButtonStyle, CAN_APPROVE, Card, GuardedField, ON_CALL_NOW};
 use crate::cards::{draw, objective, picture, visible::without_markup};
 use actions::policy::Who;
 use jiff::Timestamp;
@@ -42,9 +42,11 @@ async fn name_earlier(app: &App, own: &Request, card: &mut Card, now: Timestamp)
         |other: &Request| Guard::request(other).needs.iter().all(|access| card.guard.needs.contains(access));
     let mut others = app.ledger.requests(&filter).await?;
     others.retain(|other| is_in_time(other, now) && is_readable(other));
-    let Some(other) = others.first() else { return Ok(()) };
+    if others.is_empty() {
+        return Ok(());
+    }
     let Some(who) = app.gate.who(&own.ask.actor).await? else { return Ok(()) };
-    add_earlier(app, other, &who, card).await
+    add_earlier(app, &others, &who, card).await
 }
 
 /// Selects the requests for a target that wait for approval. Check them with [`is_in_time`].
@@ -63,32 +65,50 @@ pub fn is_in_time(request: &Request, now: Timestamp) -> bool {
 }
 
 /// Adds a field and a button that tell `who` that another request was already waiting for approval.
+/// Names the first of `others` that `who` can approve, or else the first one.
 /// The text uses the past tense, because chats do not update the card when that request ends.
-pub async fn add_earlier(app: &App, other: &Request, who: &Who, card: &mut Card) -> Result<(), LedgerError> {
+pub async fn add_earlier(
+    app: &App,
+    others: &[Request],
+    who: &Who,
+    card: &mut Card,
+) -> Result<(), LedgerError> {
+    let mut approvable = None;
+    for other in others {
+        if app.gate.may_approve(who, other).await? {
+            approvable = Some(other);
+            break;
+        }
+    }
+    let Some(other) = approvable.or(others.first()) else { return Ok(()) };
     let by = if other.ask.actor.is_alert() { "Petrel" } else { other.ask.person.0.as_str() };
     let mut text = format!(
         "Request {} by {by} was already waiting for approval: {}.",
         other.id.short(),
         without_markup(&draw::title(other))
     );
-    if app.gate.may_approve(who, other).await? {
+    if approvable.is_some() {
         text = format!("{text} {} can approve that request instead.", who.person);
     }
     card.insert_guarded(0, GuardedField::EarlierRequest, text, Guard::request(other).needs);
     let (link, part) = (Some(format!("/requests/{}", other.id)), Some(GuardedPart::Past));
-    card.buttons.push(Button { link, part, ..Button::new("earlier", "Show earlier request", "plain") });
+    card.buttons.push(Button {
+        link,
+        part,
+        ..Button::new("earlier", "Show earlier request", ButtonStyle::Plain)
+    });
     Ok(())
 }
 
 pub fn request(app: &App, view: &RequestView, now: Timestamp) -> Card {
     let mut card = draw::request(view, &app.labels(&view.request.plan.target.cluster), now);
     if !app.config.git.is_empty() && belongs_into_manifests(view) {
-        let button = Button::new("pull-request", "Open pull request", "plain");
+        let button = Button::action(ButtonAction::PullRequest, "Open pull request", ButtonStyle::Plain);
         // Insert the new button before the last one, "Details".
         card.buttons.insert(card.buttons.len().saturating_sub(1), button);
     }
     if let Some(budgets) = objective::budgets(app, &view.request.plan.changed()) {
-        card.fields.insert(card.points(), budgets);
+        card.fields.insert(card.key_field_count(), budgets);
     }
     let Some(quorum) = wanted_votes(view, now) else { return card };
     let policy = app.policy.current();
@@ -96,9 +116,9 @@ pub fn request(app: &App, view: &RequestView, now: Timestamp) -> Card {
     let mut voters = policy.other_voters(&view.request.ask.person, &quorum.groups);
     voters.retain(|name| view.votes.iter().all(|vote| vote.person.0 != *name));
     if !on_call.is_empty() {
-        card.fields.insert(card.points(), ("On call now".into(), on_call.join(", ")));
+        card.fields.insert(card.key_field_count(), (ON_CALL_NOW.into(), on_call.join(", ")));
     } else if (1..=MAX_NAMED).contains(&voters.len()) {
-        card.fields.insert(card.points(), ("Can approve".into(), voters.join(", ")));
+        card.fields.insert(card.key_field_count(), (CAN_APPROVE.into(), voters.join(", ")));
     }
     card
 }

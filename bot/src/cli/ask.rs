@@ -1,7 +1,7 @@
 //! `petrel ask "<command>"`: sends a command through the API.
 
 use super::{api::PetrelClient, output::print};
-use crate::cards::{Card, draw};
+use crate::cards::{Card, StepLineState, draw};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde_json::{Value, json};
@@ -133,7 +133,11 @@ impl CallArgs {
 
 /// Returns the state of a request in one line.
 fn progress(card: &Card) -> String {
-    let step = card.steps.iter().find(|step| step.state == "working").map(|step| format!(" · {}", step.text));
+    let step = card
+        .steps
+        .iter()
+        .find(|step| step.state == StepLineState::Working)
+        .map(|step| format!(" · {}", step.text));
     let text = card.text.as_ref().map(|text| format!(" · {text}"));
     format!(
         "[{}] {}{}{}",

@@ -37,7 +37,8 @@ pub struct AddArgs {
     /// Give Petrel only read access
     #[arg(long)]
     read_only: bool,
-    /// Replace the roles of an existing account with the defaults, for example after an upgrade
+    /// Replace the roles of an existing account with the defaults, for example after an upgrade;
+    /// a read-only account stays read-only
     #[arg(long)]
     replace_roles: bool,
     /// Impersonate people, so that their own Kubernetes rights apply to their queries and requests
@@ -106,13 +107,14 @@ impl AddArgs {
         let [file, entry_file] = files_of(name);
         let registered = home.read(&entry_file).await?;
         let settings = self.settings(&registered).with_context(|| format!("cannot update {entry_file}"))?;
-        let people = match is_on(&settings, "impersonate") {
+        let impersonates = is_on(&settings, "impersonate");
+        let people = match impersonates {
             true => home.policy().await?.kubernetes_users(),
             false => Vec::new(),
         };
         let admin = home.reachable(name, &self.context)?;
         let roles = account::Roles { is_read_only: self.read_only, replaces: self.replace_roles, people };
-        let account::Account { credentials, is_new, has_kept_roles } =
+        let account::Account { credentials, is_new, has_kept_roles, is_read_only, deleted_bindings } =
             account::create(&admin, roles)
                 .await
                 .with_context(|| format!("cannot create an account with context {}", self.context))?;
@@ -120,6 +122,20 @@ impl AddArgs {
         println!("{verb} account petrel/petrel with context {}", self.context);
         if has_kept_roles {
             println!("kept its existing roles; --replace-roles replaces them with the defaults");
+        }
+        for binding in deleted_bindings {
+            println!("deleted the ClusterRoleBinding {binding}");
+        }
+        let mut needed = NeededRights::by_all();
+        // An account that impersonates people can make changes with their rights.
+        if is_read_only && !impersonates {
+            needed = needed.without_changes();
+            println!(
+                "the account {} read-only, so commands that change something do not work; to grant write access, run:\n  \
+                 petrel docs rbac | kubectl --context {} apply -f -",
+                if self.read_only { "is" } else { "stays" },
+                self.context
+            );
         }
 
         if !registered.is_empty() {
@@ -138,7 +154,7 @@ impl AddArgs {
                  use a kubeconfig with another address"
             );
         }
-        report_rights(name, &credentials).await
+        report_rights(name, &credentials, &needed).await
     }
 
     /// Returns the cluster's `[[cluster]]` table. `registered` is the text of its existing file, or
@@ -367,12 +383,12 @@ fn write(file: &Path, text: &str) -> Result<()> {
 }
 
 /// Signs in with the new credentials and prints the commands that lack Kubernetes rights.
-async fn report_rights(name: &str, credentials: &str) -> Result<()> {
+async fn report_rights(name: &str, credentials: &str, needed: &NeededRights) -> Result<()> {
     let folder = std::env::temp_dir().join(format!("petrel-{}", uuid::Uuid::new_v4().simple()));
     let file = folder.with_extension("kubeconfig");
     write(&file, credentials)?;
     let cluster = Clusters::new(vec![reachable(name, &file, None)?]).get(name)?;
-    let missing = NeededRights::by_all().missing(&cluster).await;
+    let missing = needed.missing(&cluster).await;
     let _ = fs::remove_file(&file);
     for MissingRights { commands, rights } in missing.context("cannot sign in with the new account")? {
         println!(

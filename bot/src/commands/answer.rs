@@ -16,10 +16,15 @@ use super::{
 use crate::{
     access::{Guard, guard},
     app::App,
-    cards::{Button, Card, Tone, draw, picture, request},
+    cards::{Button, ButtonStyle, Card, ClusterBadge, Tone, draw, picture, request},
 };
 use actions::{
-    cluster::ClusterError, gate::Submitted, identity, policy::Access, query::QueryError, secret::hide_typed,
+    cluster::ClusterError,
+    gate::Submitted,
+    identity,
+    policy::Access,
+    query::{Answer, QueryError},
+    secret::hide_typed,
     trace,
 };
 use futures::future::BoxFuture;
@@ -235,30 +240,13 @@ async fn submit_change(
     let is_not_found = matches!(submitted, Submitted::NotFound(_));
     match submitted {
         Submitted::Request { request, .. } if request.ask.key == caller.key => Ok(Reply::Request(request)),
-        Submitted::Request { request, .. } => already_requested(app, caller, &request).await,
+        Submitted::Request { request, .. } => {
+            already_requested(app, caller, &request, "makes the same change").await
+        }
         Submitted::NotFound(why) | Submitted::NoPlan(why) | Submitted::NoChange(why) => {
-            let mut card = no_plan(app, &target, &canonical, why);
-            // Reply privately in a room if the caller may not read the error under the card's
-            // guard. API calls always get a public error, which has the HTTP status 422 instead of
-            // 400.
-            let is_hidden = caller.place.is_some() && app.may_query(&caller.who, &needs, caller.now).is_err();
-            let reply: fn(Card) -> Reply = if is_hidden {
-                Reply::private_error
-            } else {
-                card.guard = Guard::all([card.guard, needs.into()]);
-                Reply::public_error
-            };
-            // Reply privately to a command with a file. The console then shows the error next to
-            // the file.
-            if has_file {
-                return Ok(Reply::private_error(card));
-            }
-            if has_secret || !is_not_found {
-                return Ok(reply(card));
-            }
-            let suggested = suggest(app, &caller.who, &canonical, &card, caller.now).await;
-            let suggested = suggested.map(|card| with_reasons(app, caller, card));
-            Ok(suggested.map_or_else(|| reply(card), Reply::private_error))
+            let card = no_plan(app, &target, &canonical, why);
+            let suggest_for = (is_not_found && !has_secret).then_some(canonical.as_str());
+            Ok(reply_without_plan(app, caller, card, needs, has_file, suggest_for).await)
         }
         // In a chat, offer a button that asks for the missing reason.
         Submitted::Refused(Refusal::NeedsWhy) if caller.place.is_some() && !has_file => {
@@ -268,22 +256,56 @@ async fn submit_change(
     }
 }
 
-/// Answers a command whose change the request `same` already asks for.
-async fn already_requested(app: &App, caller: &Caller, same: &Request) -> Result<Reply, LedgerError> {
+/// Replies with a card that says why a command has no plan. Reading the card needs the permission
+/// `needs`. If `suggest_for` is a command, prefers a card that suggests other targets for it.
+async fn reply_without_plan(
+    app: &App,
+    caller: &Caller,
+    mut card: Card,
+    needs: Access,
+    has_file: bool,
+    suggest_for: Option<&str>,
+) -> Reply {
+    // Reply privately in a room if the caller may not read the error under the card's guard. API
+    // calls always get a public error, which has the HTTP status 422 instead of 400.
+    let is_hidden = caller.place.is_some() && app.may_query(&caller.who, &needs, caller.now).is_err();
+    let reply: fn(Card) -> Reply = if is_hidden {
+        Reply::private_error
+    } else {
+        card.guard = Guard::all([card.guard, needs.into()]);
+        Reply::public_error
+    };
+    // Reply privately to a command with a file. The console then shows the error next to the file.
+    if has_file {
+        return Reply::private_error(card);
+    }
+    let Some(canonical) = suggest_for else { return reply(card) };
+    let suggested = suggest(app, &caller.who, canonical, &card, caller.now).await;
+    let suggested = suggested.map(|card| with_reasons(app, caller, card));
+    suggested.map_or_else(|| reply(card), Reply::private_error)
+}
+
+/// Answers a command that repeats the request `same`. `likeness` says what they have in common.
+async fn already_requested(
+    app: &App,
+    caller: &Caller,
+    same: &Request,
+    likeness: &str,
+) -> Result<Reply, LedgerError> {
     let can_approve = app.gate.may_approve(&caller.who, same).await?;
     let next = if can_approve { "you can approve it" } else { "is waiting for approval" };
     Ok(Reply::private(Card {
-        text: Some(format!("Request {} makes the same change, and {next}.", same.id.short())),
+        text: Some(format!("Request {} {likeness}, and {next}.", same.id.short())),
         buttons: vec![Button {
             link: Some(format!("/requests/{}", same.id)),
-            ..Button::new("open", "Show request", "primary")
+            ..Button::new("open", "Show request", ButtonStyle::Primary)
         }],
         ..Card::titled(Tone::Waiting, "This is already requested")
     }))
 }
 
 /// Asks for the missing `--why` of a command, and names any request that already waits for the same
-/// target. If that request makes the same change, asks for no reason.
+/// target. If that request has the same command, asks for no reason.
 async fn ask_for_reason(
     app: &App,
     caller: &Caller,
@@ -295,16 +317,16 @@ async fn ask_for_reason(
     let mut others = app.requests_for(&caller.who, filter, caller.now).await?.rows;
     others.retain(|other| request::is_in_time(other, caller.now));
     if let Some(same) = others.iter().find(|other| other.ask.is_same_change(ask)) {
-        return already_requested(app, caller, same).await;
+        // There is no new plan to compare. `rollback` or `scale +2` may mean another change by now.
+        let likeness = "was planned earlier from the same command";
+        return already_requested(app, caller, same, likeness).await;
     }
     let mut card = Card {
         text: Some(format!("`{canonical}`\nNothing was requested yet.")),
         buttons: vec![send_instead(typed.into(), true)],
         ..Card::titled(Tone::Bad, "Needs a reason")
     };
-    if let Some(other) = others.first() {
-        request::add_earlier(app, other, &caller.who, &mut card).await?;
-    }
+    request::add_earlier(app, &others, &caller.who, &mut card).await?;
     Ok(Reply::private_error(card))
 }
 
@@ -332,68 +354,88 @@ async fn query(app: &App, caller: &Caller, command: QueryLine) -> Result<Reply, 
         return Ok(suggested.map_or(Reply::Refused(refusal), Reply::private_error));
     }
     let badge = draw::badge(&command.cluster, &app.labels(&command.cluster));
-    let mut guard = Guard::from(access.clone());
     let answer = async {
         let cluster = app.clusters.get(&command.cluster)?;
         let cluster = identity::cluster_for(&caller.who.person, &app.policy.current(), &cluster)?;
         command.query.ask(&app.ledger, &cluster, command.namespace.as_deref(), &command.matches).await
     };
     let reply = match tokio::time::timeout(QUERY_DEADLINE, answer).await {
-        Ok(Ok(mut answer)) => {
-            if answer.events.is_some() {
-                let access = Access::events(&access.cluster, access.scope);
-                match app.may_query(&caller.who, &access, caller.now) {
-                    Ok(()) => guard.needs.push(access),
-                    Err(_) => answer.events = None,
-                }
-            }
-            let picture = match answer.plot.take() {
-                Some(plot) => picture::store(&app.ledger, *plot, &guard, caller.now).await,
-                None => None,
-            };
-            let is_empty = answer.table.is_none() && answer.code.is_none() && answer.fields.is_empty();
-            let card = Card { cluster: Some(badge), picture, guard, ..draw::answer(answer) };
-            let suggested = match is_empty {
-                true => suggest(app, &caller.who, &canonical, &card, caller.now).await,
-                false => None,
-            };
-            suggested.map_or_else(|| Reply::public(card), Reply::private_error)
+        Ok(answer) => reply_to_query(app, caller, answer, access, badge, &canonical).await,
+        Err(_) => {
+            let title = format!("The cluster did not answer within {} s", QUERY_DEADLINE.as_secs());
+            let hint = "Narrow the query to one namespace or name, or check the cluster with `clusters`.";
+            Reply::public_error(Card {
+                text: Some(hint.into()),
+                ..error_card(title, access, badge, &canonical)
+            })
         }
-        Ok(Err(QueryError::Invalid(why))) => {
-            let card = Card { footer: Some(canonical.clone()), ..Card::titled(Tone::Bad, why) };
-            let suggested = suggest(app, &caller.who, &canonical, &card, caller.now).await;
-            Reply::private_error(suggested.unwrap_or(card))
-        }
-        Ok(Err(error)) => {
-            let card = Card {
-                guard,
-                cluster: Some(badge),
-                footer: Some(canonical.clone()),
-                ..Card::titled(Tone::Bad, error.to_string())
-            };
-            let suggested = match error {
-                QueryError::Cluster(ClusterError::NotFound { .. }) => {
-                    suggest(app, &caller.who, &canonical, &card, caller.now).await
-                }
-                _ => None,
-            };
-            suggested.map_or_else(|| Reply::public_error(card), Reply::private_error)
-        }
-        Err(_) => Reply::public_error(Card {
-            guard,
-            cluster: Some(badge),
-            text: Some(
-                "Narrow the query to one namespace or name, or check the cluster with `clusters`.".into(),
-            ),
-            footer: Some(canonical.clone()),
-            ..Card::titled(
-                Tone::Bad,
-                format!("The cluster did not answer within {} s", QUERY_DEADLINE.as_secs()),
-            )
-        }),
     };
     record(app, caller, "query.answered", &canonical, started).await?;
     Ok(reply)
+}
+
+/// Replies with the result of a query. If the query is invalid or has found nothing, prefers a card
+/// that suggests another command.
+async fn reply_to_query(
+    app: &App,
+    caller: &Caller,
+    answer: Result<Answer, QueryError>,
+    access: Access,
+    badge: ClusterBadge,
+    canonical: &str,
+) -> Reply {
+    let (card, may_suggest, reply): (Card, bool, fn(Card) -> Reply) = match answer {
+        Ok(answer) => {
+            let is_empty = answer.table.is_none() && answer.code.is_none() && answer.fields.is_empty();
+            (answer_card(app, caller, answer, access, badge).await, is_empty, Reply::public)
+        }
+        Err(QueryError::Invalid(why)) => {
+            let card = Card { footer: Some(canonical.to_string()), ..Card::titled(Tone::Bad, why) };
+            (card, true, Reply::private_error)
+        }
+        Err(error) => {
+            let is_not_found = matches!(error, QueryError::Cluster(ClusterError::NotFound { .. }));
+            (error_card(error.to_string(), access, badge, canonical), is_not_found, Reply::public_error)
+        }
+    };
+    if !may_suggest {
+        return reply(card);
+    }
+    let suggested = suggest(app, &caller.who, canonical, &card, caller.now).await;
+    suggested.map_or_else(|| reply(card), Reply::private_error)
+}
+
+/// Draws the answer to a query, and stores its picture. Omits events that the caller may not read.
+async fn answer_card(
+    app: &App,
+    caller: &Caller,
+    mut answer: Answer,
+    access: Access,
+    badge: ClusterBadge,
+) -> Card {
+    let mut guard = Guard::from(access.clone());
+    if answer.events.is_some() {
+        let access = Access::events(&access.cluster, access.scope);
+        match app.may_query(&caller.who, &access, caller.now) {
+            Ok(()) => guard.needs.push(access),
+            Err(_) => answer.events = None,
+        }
+    }
+    let picture = match answer.plot.take() {
+        Some(plot) => picture::store(&app.ledger, *plot, &guard, caller.now).await,
+        None => None,
+    };
+    Card { cluster: Some(badge), picture, guard, ..draw::answer(answer) }
+}
+
+/// Returns the card that says why the query `canonical` has failed.
+fn error_card(title: String, access: Access, badge: ClusterBadge, canonical: &str) -> Card {
+    Card {
+        guard: access.into(),
+        cluster: Some(badge),
+        footer: Some(canonical.to_string()),
+        ..Card::titled(Tone::Bad, title)
+    }
 }
 
 async fn record(

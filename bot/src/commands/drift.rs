@@ -7,11 +7,12 @@ use super::reply::{Caller, CommandResult, Reply, Stop};
 use super::versions::may_read;
 use crate::access::{Guard, guard};
 use crate::app::App;
-use crate::cards::{Button, ButtonAction, Card, Code, Table, Tone, draw};
+use crate::cards::{Button, ButtonAction, ButtonStyle, Card, Code, Table, Tone, draw};
 use actions::objects::{Named, diff};
 use actions::policy::RequestFacts;
-use ledger::{Activity, Decision, Digest, Drift, DriftFilter, ObjectVersion, Refusal, RequestId};
+use ledger::{Activity, Decision, Digest, Drift, DriftFilter, ObjectVersion, Refusal, SubjectId};
 use serde_json::json;
+use uuid::Uuid;
 
 const MAX_ROWS: usize = 100;
 /// Maximum number of objects with buttons.
@@ -78,7 +79,7 @@ fn table(found: &[Drift]) -> Card {
     Card {
         table: Table::new(&header, found.iter().take(MAX_ROWS).map(row), []),
         buttons: found.iter().take(BUTTONS).enumerate().map(show).collect(),
-        footer: Some("`drift KIND/NAME` shows one object. There you can accept or restore it.".into()),
+        footer: Some("`drift KIND/NAME` shows what changed, with buttons to accept the change or restore the approved version.".into()),
         guard: Guard::all(found.iter().map(|drift| Guard::configuration(&drift.target()))),
         ..Card::titled(Tone::Waiting, format!("{} {differ} from what people approved", found.len()))
     }
@@ -94,12 +95,12 @@ async fn card(app: &App, drift: &Drift) -> Result<Card, Stop> {
             ("Changed by".into(), newest.manager.clone()),
             ("Changed at".into(), draw::time(newest.at)),
         ],
-        code: Some(Code { language: "diff".into(), text: draw::head(&diff(&approved, &now, true)) }),
+        code: Some(Code::diff(draw::head(&diff(&approved, &now, true)))),
         buttons: vec![
-            Button::new("drift-accept", "Accept", "plain"),
-            Button::new("restore", "Restore", "plain"),
+            Button::action(ButtonAction::AcceptDrift, "Accept", ButtonStyle::Plain),
+            Button::action(ButtonAction::Restore, "Restore", ButtonStyle::Plain),
         ],
-        request: Some(RequestId(drift.uid)),
+        subject: Some(SubjectId::of_object(drift.uid)),
         digest: Some(seen(drift).to_string()),
         guard: Guard::configuration(&target),
         ..Card::titled(
@@ -152,10 +153,10 @@ pub async fn click(
     app: &App,
     caller: &Caller,
     action: ButtonAction,
-    object: RequestId,
+    object: Uuid,
     digest: &str,
 ) -> Result<Clicked, Stop> {
-    let filter = DriftFilter { clusters: app.clusters.names(), namespace: None, object: Some(object.0) };
+    let filter = DriftFilter { clusters: app.clusters.names(), namespace: None, object: Some(object) };
     let found = readable(app, caller, &filter).await?;
     match found.iter().find(|drift| seen(drift).to_string() == digest) {
         Some(drift) if action == ButtonAction::Restore => Ok(Clicked::Command(restore(drift))),

@@ -95,7 +95,7 @@ fn decision(decision: &Decision) -> String {
                 "decision: needs {approvals} from {groups} within {within}, by rule \"{rule}\"{confirmation}"
             )
         }
-        Decision::Refuse { rule, reason } => format!("decision: refused by rule \"{rule}\": {reason}"),
+        Decision::Refuse { rule, reason, .. } => format!("decision: refused by rule \"{rule}\": {reason}"),
     }
 }
 

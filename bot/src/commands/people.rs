@@ -12,7 +12,7 @@ use super::grammar::{OwnLine, attached, bare};
 use super::reply::{Caller, CommandResult, Reply};
 use crate::app::App;
 use crate::cards::{Card, Tone, draw};
-use actions::{gate::link_codes, identity};
+use actions::{identity, secret::link_codes};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, CodeHash, LedgerError, LinkOffer, Person, Place, Redeemed};
 use rand::Rng;
@@ -243,7 +243,7 @@ async fn offer(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
             "Within ten minutes, type this in the other chat:\n`people link {code}`\nIt works once. Keep it secret: \
              whoever types it can act as you."
         )),
-        once: true,
+        has_secret: true,
         ..Card::titled(Tone::Neutral, "Code to link another identity")
     }))
 }
@@ -294,7 +294,9 @@ async fn unlink(app: &App, caller: &Caller, identity: &str) -> Result<Reply, Led
         let text = Some("`people` lists yours.".to_string());
         Ok(Reply::private_error(Card { text, ..Card::titled(Tone::Bad, title) }))
     };
-    let Ok(actor) = identity.parse::<Actor>() else { return wrong(format!("{identity} is not an identity")) };
+    let Ok(actor) = identity.parse::<Actor>() else {
+        return wrong(format!("{identity} is not an identity; write kind:name, such as slack:T1:U2"));
+    };
     if named(app, person).contains(&actor) {
         return wrong(format!("{actor} is in the policy file; remove it there"));
     }

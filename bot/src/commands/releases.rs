@@ -68,7 +68,7 @@ fn details(release: &InstalledRelease) -> Card {
         cluster: Some(draw::badge(release.cluster.name(), release.cluster.labels())),
         fields: fields.map(|(label, value)| (label.to_string(), value)).into(),
         table: Some(history(&release.history)),
-        code: Some(Code { language: "text".into(), text: content.values_and_notes() }),
+        code: Some(Code::plain(content.values_and_notes())),
         link: Some(format!("/releases/{}/{}", newest.namespace, newest.release)),
         ..Card::titled(Tone::Neutral, format!("Release {}, revision {}", newest.release, newest.number))
     }

@@ -11,7 +11,7 @@ pub struct TlsFiles {
     /// The server's certificate with its chain.
     pub cert_file: PathBuf,
     pub key_file: PathBuf,
-    /// The authority for client certificates. Without it, clients need no certificate.
+    /// The CA certificate that verifies clients. Without it, clients need no certificate.
     pub client_ca_file: Option<PathBuf>,
 }
 

@@ -87,9 +87,9 @@ fn kind(token: &SecretString, prefix: &str, key: &str) -> Result<(), String> {
         Some("xapp") => "an app-level token, which belongs in app_token",
         Some("xoxp") => "a user's token, which Petrel never needs",
         Some("xoxe") => "a token that expires; turn token rotation off for this app",
-        _ => "something else",
+        _ => "not a valid Slack token",
     };
-    Err(format!("[slack] {key} must begin with {prefix}; this is {is}"))
+    Err(format!("[slack] {key} must begin with {prefix}, but its value is {is}"))
 }
 
 /// Whether a URL points to this machine. Only such URLs may use plain HTTP.

@@ -74,7 +74,7 @@ impl ButtonPayload {
         match self {
             ButtonPayload::Decide(token) => ChatEvent::Click {
                 button: token.button,
-                request: token.request,
+                subject: token.subject,
                 digest: token.digest.to_string(),
                 reason,
                 typed,
@@ -92,7 +92,7 @@ impl ButtonPayload {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cards::Tone;
+    use crate::cards::{ButtonStyle, Tone};
 
     #[test]
     fn a_button_can_send_a_command_with_a_reason() {
@@ -106,7 +106,7 @@ mod tests {
         };
         assert_eq!(text, "restart --why=\"it hangs\" deploy/a.b -n shop -c eu");
         assert_eq!(ButtonPayload::encoded(&card, &button, 40), None, "Discord would reject the message");
-        let decision = Button::new("approve", "Approve", "primary");
+        let decision = Button::new("approve", "Approve", ButtonStyle::Primary);
         assert_eq!(ButtonPayload::encoded(&card, &decision, 100), None, "the card has no request");
     }
 }

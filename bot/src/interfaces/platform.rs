@@ -108,7 +108,7 @@ impl ChatPlatform for ConsoleRooms {
         Box::pin(async move {
             // Do not store a card that contains a secret. The person's page has already shown the
             // secret once.
-            let shown = if card.once { &draw::shown_once() } else { card };
+            let shown = if card.has_secret { &draw::shown_once() } else { card };
             let posted = self.0.room_card(delivery, &draw::json(shown), jiff::Timestamp::now()).await;
             posted.map(|id| id.to_string()).map_err(Undelivered::later)
         })

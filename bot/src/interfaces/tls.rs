@@ -29,7 +29,7 @@ pub enum TlsFault {
     File { file: PathBuf, why: String },
     #[error("cannot use the certificate and its key")]
     Certificate(#[source] rustls::Error),
-    #[error("cannot use the authority for client certificates")]
+    #[error("cannot use the CA certificate that verifies clients")]
     Client(#[source] VerifierBuilderError),
 }
 

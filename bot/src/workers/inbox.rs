@@ -22,7 +22,7 @@ use actions::gate::Ballot;
 use heal::react::people::Intervention;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, ChatEvent, Inbound, IncidentId, LedgerError, Refusal, Request, RequestId, RequestState, RunChoice,
+    Actor, ChatEvent, Inbound, LedgerError, Refusal, Request, RequestId, RequestState, RunChoice, SubjectId,
     Ticker, Verdict,
 };
 use serde_json::json;
@@ -40,7 +40,7 @@ const SILENCE: SignedDuration = SignedDuration::from_hours(1);
 /// Maximum number of approvers to list in a refusal.
 const MAX_NAMES: usize = 10;
 
-const ATTEMPTS: i64 = 10;
+const MAX_ATTEMPTS: i64 = 10;
 
 /// Interval between searches for events of dead processes.
 const RESCUE_EVERY: Duration = Duration::from_secs(2);
@@ -83,8 +83,8 @@ pub fn spawn(app: &App, inbound: Inbound) {
 /// Releases an event for another attempt. The delay doubles with each attempt. If the release
 /// fails, the event becomes free when its claim expires.
 async fn put_back(app: &App, inbound: &Inbound, error: &LedgerError) {
-    tracing::warn!(inbox.id = %inbound.id, attempts = inbound.token, %error, "could not handle a command or click; trying again later");
-    let wait = Duration::from_secs(1 << inbound.token.clamp(1, 6));
+    tracing::warn!(inbox.id = %inbound.id, attempts = inbound.attempts(), %error, "could not handle a command or click; trying again later");
+    let wait = Duration::from_secs(1 << inbound.attempts().clamp(1, 6));
     if let Err(error) = app.ledger.put_back(inbound, wait).await {
         tracing::debug!(inbox.id = %inbound.id, %error, "could not release an event; its claim will expire");
     }
@@ -99,7 +99,7 @@ pub async fn work(app: App) {
             Vec::new()
         });
         for inbound in claimed {
-            tracing::info!(inbox.id = %inbound.id, attempts = inbound.token, "took over an unhandled command or click");
+            tracing::info!(inbox.id = %inbound.id, attempts = inbound.attempts(), "took over an unhandled command or click");
             let app = app.clone();
             // Handle each event in its own task. Otherwise a slow cluster could delay the other
             // events until their claims expire.
@@ -121,7 +121,7 @@ async fn rescue(app: &App, inbound: &Inbound) -> Result<(), LedgerError> {
         let shown = people::without_code(text);
         app.ledger.room_line(&inbound.key, &inbound.place, &inbound.actor, shown, &guard, inbound.at).await?;
     }
-    if inbound.token > ATTEMPTS {
+    if inbound.attempts() > MAX_ATTEMPTS {
         return give_up(app, inbound).await;
     }
     through_outbox(app, inbound).await
@@ -129,11 +129,11 @@ async fn rescue(app: &App, inbound: &Inbound) -> Result<(), LedgerError> {
 
 /// Stops handling an event after too many attempts. Tells the person and writes a log entry.
 async fn give_up(app: &App, inbound: &Inbound) -> Result<(), LedgerError> {
-    let why = format!("it could not be handled in {ATTEMPTS} attempts");
+    let why = format!("it could not be handled in {MAX_ATTEMPTS} attempts");
     tracing::error!(inbox.id = %inbound.id, actor = %inbound.actor, place = %inbound.place, why, "gave up on a command or click after too many attempts");
     let card = Card {
         text: Some(format!(
-            "Petrel tried {ATTEMPTS} times and gave up. Its log says why. Check `requests --by me` before you try again."
+            "Petrel tried {MAX_ATTEMPTS} times and gave up. Its log says why. Check `requests --by me` before you try again."
         )),
         ..Card::titled(Tone::Bad, "Your last command could not be handled")
     };
@@ -221,15 +221,16 @@ async fn attempt(app: &App, inbound: &Inbound) -> Result<Handled, LedgerError> {
 
 /// Returns the card of a refusal. For a refused vote, the card names the people who may approve.
 async fn refused(app: &App, inbound: &Inbound, refusal: &Refusal) -> Result<Card, LedgerError> {
-    let ChatEvent::Click { request, digest, .. } = &inbound.event else { return Ok(draw::refusal(refusal)) };
-    let mut card = draw::refused_click(refusal, *request, digest);
+    let ChatEvent::Click { subject, digest, .. } = &inbound.event else { return Ok(draw::refusal(refusal)) };
+    let mut card = draw::refused_click(refusal, *subject, digest);
+    let request = subject.as_request();
     if *refusal == Refusal::Passkey {
         let page = app.config.address(&format!("/requests/{request}/passkey"));
         card.text = Some(format!("Confirm this in the console: {page}"));
     }
     if matches!(refusal, Refusal::NotEntitled { .. } | Refusal::OwnRequest)
         && let Some(who) = app.gate.who(&inbound.actor).await?
-        && let Some(view) = app.view_for(&who, *request, inbound.at).await?
+        && let Some(view) = app.view_for(&who, request, inbound.at).await?
         && let Some(quorum) = wanted_votes(&view, inbound.at)
     {
         let policy = app.policy.current();
@@ -246,7 +247,7 @@ async fn refused(app: &App, inbound: &Inbound, refusal: &Refusal) -> Result<Card
 
 async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
     let (actor, now) = (&inbound.actor, inbound.at);
-    let (button, request, digest, reason, typed) = match &inbound.event {
+    let (button, subject, digest, reason, typed) = match &inbound.event {
         ChatEvent::Line { text } => {
             let id = RequestId(inbound.id.0);
             return answer_line(app, id, actor, Some(&inbound.place), &key(inbound), text, now).await;
@@ -262,8 +263,8 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
             let id = RequestId(inbound.id.0);
             return answer_line(app, id, actor, Some(&inbound.place), &key(inbound), &text, now).await;
         }
-        ChatEvent::Click { button, request, digest, reason, typed } => {
-            (button, *request, digest, reason, typed)
+        ChatEvent::Click { button, subject, digest, reason, typed } => {
+            (button, *subject, digest, reason, typed)
         }
     };
     if let Some(room) = app.config.room(&inbound.place).filter(|room| !room.takes_button(button)) {
@@ -275,6 +276,7 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
             ..Card::titled(Tone::Bad, "This button no longer works")
         }));
     };
+    let request = subject.as_request();
     let vote = async |verdict| {
         let (actor, digest) = (actor.clone(), Some(digest.clone()));
         let (reason, typed) = (reason.clone(), typed.clone());
@@ -284,9 +286,8 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
         Ok(seen) => answer(app, actor, request, choice, Some(seen), reason.as_deref(), now).await,
         Err(_) => Ok(Reply::Refused(Refusal::PlanChanged)),
     };
-    // The buttons of an incident's card send the incident's id instead of a request's id.
     let about_incident =
-        async |intervention| intervene(app, actor, IncidentId(request.0), &intervention, now).await;
+        async |intervention| intervene(app, actor, subject.as_incident(), &intervention, now).await;
     // Pass clicks of unknown people on to the gate too. The gate refuses their votes and
     // cancellations, and records the attempt.
     match action {
@@ -302,14 +303,13 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
         ButtonAction::Silence => {
             about_incident(Intervention::Silence { lasts: SILENCE, why: "from its card".into() }).await
         }
-        // The buttons of an object's card send the object's uid instead of a request's id.
         ButtonAction::AcceptDrift | ButtonAction::Restore => {
             let Some(who) = app.gate.who(actor).await? else {
                 return Ok(Reply::Refused(app.gate.stranger(actor)));
             };
             let (key, place) = (key(inbound), Some(inbound.place.clone()));
             let caller = Caller { actor: actor.clone(), who, place, key, now };
-            match drift::click(app, &caller, action, request, digest).await {
+            match drift::click(app, &caller, action, subject.as_object(), digest).await {
                 Ok(Clicked::Command(typed)) => {
                     let (id, place) = (RequestId(inbound.id.0), caller.place.as_ref());
                     answer_line(app, id, actor, place, &caller.key, &typed, now).await
@@ -318,22 +318,22 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
                 Err(Stop::Ledger(error)) => Err(error),
             }
         }
-        ButtonAction::Details => details(app, actor, request, now).await,
+        ButtonAction::Details => details(app, actor, subject, now).await,
     }
 }
 
 /// Shows the details of the request or incident with this id.
-async fn details(app: &App, actor: &Actor, request: RequestId, now: Timestamp) -> Result<Reply, LedgerError> {
+async fn details(app: &App, actor: &Actor, subject: SubjectId, now: Timestamp) -> Result<Reply, LedgerError> {
     let Some(who) = app.gate.who(actor).await? else {
         return Ok(Reply::Refused(app.gate.stranger(actor)));
     };
-    Ok(match app.view_for(&who, request, now).await? {
+    Ok(match app.view_for(&who, subject.as_request(), now).await? {
         Some(view) => {
             let labels = app.labels(&view.request.plan.target.cluster);
             Reply::private(draw::details(&view, &labels, now))
         }
         None => {
-            let card = incident::incident(app, IncidentId(request.0), true, now).await?;
+            let card = incident::incident(app, subject.as_incident(), true, now).await?;
             let card = card.and_then(|card| app.card_for(&who, card, now));
             card.map_or(Reply::Refused(Refusal::NoSuchRequest), Reply::private)
         }

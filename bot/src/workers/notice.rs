@@ -70,25 +70,7 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
         }
         // Skip the notice, because the run no longer waits for an answer.
         Notice::Question if view.run.as_ref().and_then(Run::asks).is_none() => {}
-        Notice::Question => {
-            let asked = view.run.as_ref().and_then(Run::asks).map(|asked| asked.digest().to_string());
-            let question = draw::question(&view, &app.labels(cluster), Timestamp::now());
-            let card = draw::json(&question);
-            let key = format!("question:{}:{}", due.request, asked.as_deref().unwrap_or_default());
-            places = app.config.hearing(Notice::Approvals, cluster).chain(&request.ask.place).collect();
-            let shown = app.ledger.shown_in(request.id.0).await?;
-            for place in places {
-                // Post only a short line if the room already has the request's card, which has the
-                // buttons.
-                if shown.contains(&(place.clone(), None)) {
-                    app.ledger.post(&format!("{key}:{place}"), place, None, &card).await?;
-                } else {
-                    app.ledger.show(request.id, place).await?;
-                }
-            }
-            tell_approvers(app, &view, &key, &question).await?;
-            tell_requester(app, request, &key, question).await?;
-        }
+        Notice::Question => post_question(app, due, &view).await?,
         // Requests never cause notices about incidents or inspections.
         Notice::Incidents | Notice::Inspections => {}
         Notice::Result if !is_awaited(app, &view).await? => {}
@@ -120,6 +102,30 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
         }
     }
     app.ledger.posted(due).await
+}
+
+/// Posts a run's question in rooms, and tells the approvers and the requester.
+async fn post_question(app: &App, due: &DueNotice, view: &RequestView) -> Result<(), LedgerError> {
+    let request = &view.request;
+    let cluster = &request.plan.target.cluster;
+    let asked = view.run.as_ref().and_then(Run::asks).map(|asked| asked.digest().to_string());
+    let question = draw::question(view, &app.labels(cluster), Timestamp::now());
+    let card = draw::json(&question);
+    let key = format!("question:{}:{}", due.request, asked.as_deref().unwrap_or_default());
+    let places: BTreeSet<&Place> =
+        app.config.hearing(Notice::Approvals, cluster).chain(&request.ask.place).collect();
+    let shown = app.ledger.shown_in(request.id.0).await?;
+    for place in places {
+        // Post only a short line if the room already has the request's card, which has the
+        // buttons.
+        if shown.contains(&(place.clone(), None)) {
+            app.ledger.post(&format!("{key}:{place}"), place, None, &card).await?;
+        } else {
+            app.ledger.show(request.id, place).await?;
+        }
+    }
+    tell_approvers(app, view, &key, &question).await?;
+    tell_requester(app, request, &key, question).await
 }
 
 /// Tells people that the result of a request is unknown, because Petrel cannot verify the request's

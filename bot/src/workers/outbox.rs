@@ -175,7 +175,7 @@ async fn deliver(
             match sent {
                 Ok(Ok(message)) => {
                     last_drawn.remember(delivery, &card);
-                    Ok((message, card.once))
+                    Ok((message, card.has_secret))
                 }
                 Ok(Err(undelivered)) => Err(undelivered),
                 Err(_) => Err(Undelivered::later(format!("no answer within {} s", DEADLINE.as_secs()))),
@@ -184,9 +184,9 @@ async fn deliver(
         Err(why) => Err(Undelivered::later(why)),
     };
     let (noted, pause) = match outcome {
-        Ok((message, once)) => {
+        Ok((message, has_secret)) => {
             app.metrics.delivery(started.elapsed());
-            (delivered(app, delivery, &message, once).await, None)
+            (delivered(app, delivery, &message, has_secret).await, None)
         }
         Err(undelivered) => {
             let pause = undelivered.after;
@@ -201,8 +201,13 @@ async fn deliver(
     pause
 }
 
-async fn delivered(app: &App, delivery: &Delivery, message: &str, once: bool) -> Result<(), LedgerError> {
-    match once {
+async fn delivered(
+    app: &App,
+    delivery: &Delivery,
+    message: &str,
+    has_secret: bool,
+) -> Result<(), LedgerError> {
+    match has_secret {
         true => app.ledger.delivered_once(delivery, message, &draw::json(&draw::shown_once())).await?,
         false => app.ledger.delivered(delivery, message).await?,
     };

@@ -7,7 +7,7 @@
 
 use crate::access::guard::{self, Guard};
 use crate::app::App;
-use crate::cards::{Card, Table, Tone, draw};
+use crate::cards::{Card, News, Table, Tone, draw};
 use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use crate::commands::line::ask_without_room;
 use actions::catalogue::{AppliedProposal, Due, PlanError};
@@ -446,7 +446,9 @@ fn report_card(request: &Request, bounds: &Bounds, seen: Option<WatchRecord>, ro
         }
         None => (Tone::Neutral, "too few measurements to check the forecast".to_string()),
     };
+    let change = request.plan.summary.clone();
     Card {
+        news: (!rolls_back).then(|| News::Update { change, result: result.clone(), is_denial: false }),
         guard: Guard::request(request),
         table: Table::new(&["", "Measured", "Limit"], rows.map(Vec::from), []),
         link: Some(format!("/requests/{}", request.id)),

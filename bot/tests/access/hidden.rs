@@ -162,7 +162,8 @@ rule = [
         let mut checkout = env.object("apps/v1", "Deployment", "checkout");
         checkout["spec"]["template"]["spec"]["containers"][0]["image"] = image.into();
         env.apply(checkout);
-        env.answer("ann", "describe deploy/checkout", &[format!("{revision}: {image}").as_str()]).await;
+        env.answer("ann", "describe deploy/checkout", &[format!("{revision} (current): {image}").as_str()])
+            .await;
     };
     release("shop/checkout:broken", 2).await;
     env.incident().await;
@@ -237,9 +238,9 @@ async fn a_form_in_slack_checks_the_name_of_a_cluster_only_for_readers_of_the_re
     let app = environment::app(environment::ledger("access_form").await, config, &policy);
     let request = testing::request("checkout", testing::needs(1));
     app.ledger.submit(&request, &testing::plan("checkout"), &[], &RequestOrigin::Other).await.unwrap();
-    let (request, digest) = (request.id, request.digest);
+    let (subject, digest) = (ledger::SubjectId::of_request(request.id), request.digest);
     let button =
-        ButtonToken { button: "approve".into(), request, digest, wants_reason: false, wants_typed: true };
+        ButtonToken { button: "approve".into(), subject, digest, wants_reason: false, wants_typed: true };
     let memo = json!({ "clicked": button.encode(), "place": "slack:T1:C1" }).to_string();
     let slack = Browser::new(serve::router(app));
     for (user, is_told) in [("UANN", true), ("UEVE", false), ("USTRANGER", false)] {

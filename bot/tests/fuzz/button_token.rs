@@ -13,7 +13,7 @@ const TOKENS: &[&str] = &[
 fn a_button_token_is_refused_or_encodes_to_the_same_text() {
     let real = ButtonToken {
         button: "deny".into(),
-        request: "01999999-aaaa-7bbb-8ccc-ddddeeeeffff".parse().unwrap(),
+        subject: "01999999-aaaa-7bbb-8ccc-ddddeeeeffff".parse().unwrap(),
         digest: ledger::Digest([7; 32]),
         wants_reason: true,
         wants_typed: false,

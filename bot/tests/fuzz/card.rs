@@ -63,7 +63,7 @@ fn a_card_of_any_text_is_drawn_as_text() {
             ..Card::titled(bot::cards::Tone::Neutral, text)
         });
         let clicks = Clicks { csrf: "c".into(), room: "ops".into(), from: "room" };
-        let told = any.request.map(|request| (request, any.clone()));
+        let told = any.subject.map(|subject| (subject, any.clone()));
         assert_harmless(&card(&any, &clicks, told.as_ref()).into_string());
         let plain = draw::text(&any, |path| format!("https://petrel.example{path}"));
         assert!(!plain.contains(|c: char| c.is_control() && c != '\n'), "{plain:?} reaches a terminal");

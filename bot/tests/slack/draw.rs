@@ -1,7 +1,7 @@
 //! Tests cards in Slack's Block Kit format: snapshots, hostile texts, and Slack's limits.
 
 use crate::draw::{ask, card, needs, request, started, verifying, view, vote, with_run};
-use bot::cards::{Button, Card, ClusterBadge, Code, StepLine, Table, Tone};
+use bot::cards::{Button, ButtonStyle, Card, ClusterBadge, Code, StepLine, StepLineState, Table, Tone};
 use bot::commands::grammar;
 use bot::interfaces::slack::draw::{Message, limit, message};
 use ledger::*;
@@ -61,7 +61,7 @@ pictures! {
         ..Card::titled(Tone::Neutral, "4 pods")
     };
     a_long_diff: Card {
-        code: Some(Code { language: "diff".into(), text: (0..400).map(|n| format!("+  line {n} <of> many & more\n")).collect() }),
+        code: Some(Code::diff((0..400).map(|n| format!("+  line {n} <of> many & more\n")).collect())),
         link: Some("/requests/1".into()),
         cluster: Some(ClusterBadge { name: "prod-eu".into(), production: true }),
         ..Card::titled(Tone::Waiting, "set image of Deployment checkout")
@@ -71,7 +71,10 @@ pictures! {
 
 #[test]
 fn the_incident_below_a_request_has_its_own_buttons() {
-    let page = Button { link: Some("/clusters/prod-eu".into()), ..Button::new("open", "Show node", "plain") };
+    let page = Button {
+        link: Some("/clusters/prod-eu".into()),
+        ..Button::new("open", "Show node", ButtonStyle::Plain)
+    };
     let incident = Card { buttons: vec![page], ..Card::titled(Tone::Bad, "Sick at Node n1") };
     let proposal = card(&view(request(ask(), needs(1, false))));
     let shown = shown(&Card { incident: Some(Box::new(incident)), ..proposal });
@@ -106,15 +109,18 @@ fn hostile() -> Card {
             rows: texts.iter().map(|text| vec![text.to_string(), texts[2].into()]).collect(),
             links: Vec::new(),
         }),
-        code: Some(Code { language: "text".into(), text: texts.join("\n") }),
-        steps: texts.iter().map(|text| StepLine { state: "done".into(), text: text.to_string() }).collect(),
+        code: Some(Code::plain(texts.join("\n"))),
+        steps: texts
+            .iter()
+            .map(|text| StepLine { state: StepLineState::Done, text: text.to_string() })
+            .collect(),
         buttons: vec![Button {
             wants_typed: Some(texts[1].into()),
-            ..Button::new("approve", texts[2], "primary")
+            ..Button::new("approve", texts[2], ButtonStyle::Primary)
         }],
         footer: Some(texts.join(" ")),
         link: Some("/requests/1?a=<b>|c".into()),
-        request: Some("0199d2f0-0000-7000-8000-00001f3c9a2b".parse().unwrap()),
+        subject: Some("0199d2f0-0000-7000-8000-00001f3c9a2b".parse().unwrap()),
         digest: Some("ab".repeat(32)),
         ..Card::titled(Tone::Urgent, texts[0])
     }
@@ -219,11 +225,12 @@ fn any_card() -> impl Strategy<Value = Card> {
         rows,
         links: Vec::new(),
     });
-    let button = (text(), text(), "primary|danger|plain|odd", any::<bool>(), any::<bool>()).prop_map(
+    let style = prop::sample::select(vec![ButtonStyle::Primary, ButtonStyle::Danger, ButtonStyle::Plain]);
+    let button = (text(), text(), style, any::<bool>(), any::<bool>()).prop_map(
         |(id, label, style, wants_reason, typed)| Button {
             wants_reason,
             wants_typed: typed.then(|| "prod".into()),
-            ..Button::new(if typed { "approve" } else { &id }, &label, &style)
+            ..Button::new(if typed { "approve" } else { &id }, &label, style)
         },
     );
     let cluster = (text(), any::<bool>()).prop_map(|(name, production)| ClusterBadge { name, production });
@@ -239,12 +246,12 @@ fn any_card() -> impl Strategy<Value = Card> {
             text,
             fields,
             table,
-            code: code.map(|(text, diff)| Code { language: if diff { "diff" } else { "text" }.into(), text }),
-            steps: steps.into_iter().map(|text| StepLine { state: "done".into(), text }).collect(),
+            code: code.map(|(text, diff)| if diff { Code::diff(text) } else { Code::plain(text) }),
+            steps: steps.into_iter().map(|text| StepLine { state: StepLineState::Done, text }).collect(),
             buttons,
             footer,
             link,
-            request: Some("0199d2f0-0000-7000-8000-00001f3c9a2b".parse().unwrap()),
+            subject: Some("0199d2f0-0000-7000-8000-00001f3c9a2b".parse().unwrap()),
             digest: Some("ab".repeat(32)),
             ..Card::titled(Tone::Working, title)
         },

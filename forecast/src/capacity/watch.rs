@@ -50,7 +50,7 @@ pub enum Outside {
         /// The largest acceptable error, as a fraction.
         most: f64,
     },
-    #[error("capacity was short for {minutes:.0} min of {hours:.1} h; the limit is {:.0} % of the time", most * 100.0)]
+    #[error("the load exceeded the capacity for {minutes:.0} min in {hours:.1} h; the limit is {:.0} % of the time", most * 100.0)]
     Short {
         minutes: f64,
         hours: f64,
@@ -156,7 +156,10 @@ mod tests {
             "{lower:?}"
         );
         let short = outside(&[10.0; 12], &[11.0; 12], &[10.5; 12]).unwrap();
-        assert_eq!(short.to_string(), "capacity was short for 60 min of 1.0 h; the limit is 5 % of the time");
+        assert_eq!(
+            short.to_string(),
+            "the load exceeded the capacity for 60 min in 1.0 h; the limit is 5 % of the time"
+        );
     }
 
     #[test]

@@ -80,16 +80,7 @@ fn event(
     data: Value,
     context: IntakeContext<'_>,
 ) -> Result<Batch, ReadError> {
-    match attributes.get("specversion").map(String::as_str) {
-        Some("1.0") => {}
-        Some(other) => {
-            return Err(shape(format!(
-                "specversion `{}` is not supported; Petrel reads 1.0",
-                cut(other, 40).escape_debug()
-            )));
-        }
-        None => return Err(shape("`specversion` is missing".into())),
-    }
+    check_version(&attributes)?;
     let needed = |name: &str| match attributes.get(name) {
         Some(value) if value.len() > LONGEST_NAME => {
             Err(shape(format!("`{name}` is longer than {LONGEST_NAME} bytes")))
@@ -150,6 +141,17 @@ fn event(
         fingerprint,
     };
     Ok(Batch { events: vec![event], ..Batch::default() })
+}
+
+fn check_version(attributes: &BTreeMap<String, String>) -> Result<(), ReadError> {
+    match attributes.get("specversion").map(String::as_str) {
+        Some("1.0") => Ok(()),
+        Some(other) => Err(shape(format!(
+            "specversion `{}` is not supported; Petrel reads 1.0",
+            cut(other, 40).escape_debug()
+        ))),
+        None => Err(shape("`specversion` is missing".into())),
+    }
 }
 
 /// Returns the labels and annotations of an event.

@@ -192,25 +192,32 @@ fn follow_up(
         }
         Next::Over(result) => conclude(rooms, state, handling, &ending, result, now),
     };
-    match execution.current() {
-        Some(Proposed::Action { action, parameters, .. }) if matches!(event, StepEvent::Notify) => {
-            let text = |name: &str| parameters.get(name).and_then(Value::as_str);
-            let (room, text) = (text("room").unwrap_or_default(), text("text"));
-            let key = format!("{}:{}:{}", execution.id, execution.failed, execution.step);
-            if action == "escalate" {
-                let why =
-                    text.map_or_else(|| format!("rule \"{}\" notifies you", execution.rule), String::from);
-                return escalate(change, rooms, &key, &why, Some(room));
-            }
-            let (incident, rule) = (change.incident.clone(), execution.rule.clone());
-            let notice = json!(HealingNotice::Message { incident, rule, text: text.map(String::from) });
-            let places = rooms.named(room, group.cluster());
-            let messages =
-                places.into_iter().map(|place| (format!("told:{key}:{place}"), place, notice.clone()));
-            HealingChange { messages: change.messages.into_iter().chain(messages).collect(), ..change }
-        }
+    match event {
+        StepEvent::Notify => with_notification(change, rooms, execution, group.cluster()),
         _ => change,
     }
+}
+
+/// Adds the messages of the current step, which notifies a room or escalates the incident.
+fn with_notification(
+    change: HealingChange,
+    rooms: &Rooms,
+    execution: &RuleExecution,
+    cluster: Option<&str>,
+) -> HealingChange {
+    let Some(Proposed::Action { action, parameters, .. }) = execution.current() else { return change };
+    let text = |name: &str| parameters.get(name).and_then(Value::as_str);
+    let (room, text) = (text("room").unwrap_or_default(), text("text"));
+    let key = format!("{}:{}:{}", execution.id, execution.failed, execution.step);
+    if action == "escalate" {
+        let why = text.map_or_else(|| format!("rule \"{}\" notifies you", execution.rule), String::from);
+        return escalate(change, rooms, &key, &why, Some(room));
+    }
+    let (incident, rule) = (change.incident.clone(), execution.rule.clone());
+    let notice = json!(HealingNotice::Message { incident, rule, text: text.map(String::from) });
+    let places = rooms.named(room, cluster);
+    let messages = places.into_iter().map(|place| (format!("told:{key}:{place}"), place, notice.clone()));
+    HealingChange { messages: change.messages.into_iter().chain(messages).collect(), ..change }
 }
 
 /// Records in the incident the times at which the rule's first request was approved and started.

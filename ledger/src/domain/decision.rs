@@ -27,6 +27,9 @@ pub enum Decision {
         /// The name of the rule that decided, or `default` if none matched.
         rule: String,
         reason: String,
+        /// Missing in the rows of earlier versions.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        demands: Option<Demand>,
     },
     /// Allowed without approval.
     Allow { rule: String },
@@ -34,31 +37,42 @@ pub enum Decision {
     Needs { rule: String, quorum: Quorum },
 }
 
-/// The reason of a refusal that demands a pull request. Do not change the text, because Petrel
-/// recognises stored decisions by it.
+/// What a refusal tells the requester to do instead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Demand {
+    /// Change the manifests in Git.
+    PullRequest,
+    /// Give a reason with `--why`.
+    Why,
+}
+
+/// The reason of a refusal that demands a pull request. During an upgrade, versions without
+/// [`Demand`] recognise the refusal by this text.
 const NEEDS_PULL_REQUEST: &str = "This change must be made in the manifests. Open a pull request for it.";
-/// The reason of a refusal that demands `--why`. Do not change this text either.
 const NEEDS_WHY: &str = "This needs a reason: add --why \"...\".";
 
 impl Decision {
+    pub fn refuse(rule: String, reason: String) -> Decision {
+        Decision::Refuse { rule, reason, demands: None }
+    }
+
     /// Refuses a change in the cluster, and demands a pull request instead.
     pub fn pull_request(rule: String) -> Decision {
-        Decision::Refuse { rule, reason: NEEDS_PULL_REQUEST.into() }
+        Decision::Refuse { rule, reason: NEEDS_PULL_REQUEST.into(), demands: Some(Demand::PullRequest) }
     }
 
     pub fn needs_pull_request(&self) -> bool {
-        // Compare only the end of the reason, because the reason may start with the name of a
-        // target.
-        matches!(self, Decision::Refuse { reason, .. } if reason.ends_with(NEEDS_PULL_REQUEST))
+        matches!(self, Decision::Refuse { demands: Some(Demand::PullRequest), .. })
     }
 
     /// Refuses a request because it has no reason (`--why`).
     pub fn missing_why(rule: String) -> Decision {
-        Decision::Refuse { rule, reason: NEEDS_WHY.into() }
+        Decision::Refuse { rule, reason: NEEDS_WHY.into(), demands: Some(Demand::Why) }
     }
 
     pub fn needs_why(&self) -> bool {
-        matches!(self, Decision::Refuse { reason, .. } if reason == NEEDS_WHY)
+        matches!(self, Decision::Refuse { demands: Some(Demand::Why), .. })
     }
 }
 
@@ -121,9 +135,12 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// Converts the reason of a [`Decision::Refuse`], which is stored as text.
-    pub fn from_decision(reason: String) -> Refusal {
-        if reason == NEEDS_WHY { Refusal::NeedsWhy } else { Refusal::Policy { reason } }
+    /// Converts the fields of a [`Decision::Refuse`].
+    pub fn from_decision(reason: String, demands: Option<Demand>) -> Refusal {
+        match demands {
+            Some(Demand::Why) => Refusal::NeedsWhy,
+            Some(Demand::PullRequest) | None => Refusal::Policy { reason },
+        }
     }
 }
 
@@ -173,5 +190,22 @@ impl fmt::Display for Refusal {
             ),
             Refusal::Invalid { reason } | Refusal::Policy { reason } => f.write_str(reason),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_refusal_stores_its_demand_only_if_it_has_one() {
+        let plain = Decision::refuse("git".into(), NEEDS_PULL_REQUEST.into());
+        assert!(!plain.needs_pull_request(), "the text of the reason does not count");
+        let mut stored = json!({"decision": "refuse", "rule": "git", "reason": NEEDS_PULL_REQUEST});
+        assert_eq!(json!(plain), stored);
+        assert_eq!(serde_json::from_value::<Decision>(stored.clone()).unwrap(), plain);
+        stored["demands"] = json!("pull-request");
+        assert_eq!(json!(Decision::pull_request("git".into())), stored);
     }
 }

@@ -59,3 +59,34 @@ id!(
     /// A picture on a card.
     PictureId
 );
+id!(
+    /// What the buttons of a card act on: a request, an incident or a Kubernetes object. The id
+    /// does not tell which of them it is, but the clicked button does.
+    SubjectId
+);
+
+impl SubjectId {
+    pub fn of_request(id: RequestId) -> SubjectId {
+        SubjectId(id.0)
+    }
+
+    pub fn of_incident(id: IncidentId) -> SubjectId {
+        SubjectId(id.0)
+    }
+
+    pub fn of_object(uid: Uuid) -> SubjectId {
+        SubjectId(uid)
+    }
+
+    pub fn as_request(self) -> RequestId {
+        RequestId(self.0)
+    }
+
+    pub fn as_incident(self) -> IncidentId {
+        IncidentId(self.0)
+    }
+
+    pub fn as_object(self) -> Uuid {
+        self.0
+    }
+}

@@ -109,8 +109,6 @@ pub struct Request {
 /// for the planned start does not count.
 pub const APPROVAL_LASTS_S: i64 = 15 * 60;
 
-/// The start of the note of a denied request. A name follows.
-pub const DENIED_BY: &str = "denied by ";
 /// The start of the note that [`Request::cancel`] writes. A name follows.
 pub const CANCELLED_BY: &str = "cancelled by ";
 
@@ -233,7 +231,7 @@ impl Request {
             Tally::Waiting { .. } => Request { updated_at: to_the_microsecond(vote.at), ..self },
             Tally::Denied { by } => self.with_state(
                 RequestState::Denied,
-                Some(with_reason(format!("{DENIED_BY}{by}"), vote.reason.as_deref())),
+                Some(with_reason(format!("denied by {by}"), vote.reason.as_deref())),
                 vote.at,
             ),
             Tally::Approved => {

@@ -32,7 +32,7 @@ fn approved() -> Request {
 
 #[test]
 fn policy_decides_the_first_state_of_a_request() {
-    let refused = request(Decision::Refuse { rule: "default".into(), reason: "no rule allows it".into() });
+    let refused = request(Decision::refuse("default".into(), "no rule allows it".into()));
     assert_eq!((refused.state, refused.note.as_deref()), (RequestState::Refused, Some("no rule allows it")));
     let allowed = request(allow());
     assert_eq!((allowed.state, allowed.expires_at), (RequestState::Approved, Some(at(APPROVAL_LASTS_S))));
@@ -194,7 +194,7 @@ enum Try {
 
 fn any_decision() -> impl Strategy<Value = Decision> {
     prop_oneof![
-        1 => Just(Decision::Refuse { rule: "r".into(), reason: "no".into() }),
+        1 => Just(Decision::refuse("r".into(), "no".into())),
         1 => Just(Decision::Allow { rule: "r".into() }),
         6 => (1u32..4).prop_map(needs),
     ]

@@ -4,7 +4,7 @@
 use super::encrypted::{decrypt, encrypt};
 use super::rows::each;
 use crate::store::time::{micros, timestamp, utc};
-use crate::{Actor, InboxId, Keys, Ledger, LedgerError, NotAnActor, Place, RequestId, Result, sql};
+use crate::{Actor, InboxId, Keys, Ledger, LedgerError, NotAnActor, Place, Result, SubjectId, sql};
 use chrono::{DateTime, Utc};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -28,11 +28,12 @@ pub enum ChatEvent {
         text: String,
         urls: Vec<String>,
     },
-    /// A click on a button of a request's card.
+    /// A click on a button of a card.
     Click {
         /// The button, such as `approve`, `deny`, `cancel` or `details`.
         button: String,
-        request: RequestId,
+        #[serde(rename = "request")]
+        subject: SubjectId,
         /// The digest of the plan on the clicked card, in hex.
         digest: String,
         /// The reason that the person typed.
@@ -70,6 +71,13 @@ pub struct Inbound {
     pub at: Timestamp,
     /// The fencing token of the claim.
     pub token: i64,
+}
+
+impl Inbound {
+    /// Returns the number of attempts to handle the event. Each claim increments the fencing token.
+    pub fn attempts(&self) -> i64 {
+        self.token
+    }
 }
 
 struct InboxRow {

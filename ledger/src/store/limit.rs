@@ -33,7 +33,7 @@ pub struct ConcurrencyLimit {
 pub struct LimitReached {
     pub limit: ConcurrencyLimit,
     /// Number of requests that are active now.
-    pub at_work: u32,
+    pub running: u32,
 }
 
 impl Ledger {
@@ -133,9 +133,9 @@ async fn first_reached(
             request.plan.target.cluster,
             request.ask.action
         );
-        let at_work = query.fetch_one(&mut *connection).await.map_err(sql("count running requests"))?;
-        if at_work >= i64::from(limit.at_once) {
-            return Ok(Some(LimitReached { limit: limit.clone(), at_work: at_work as u32 }));
+        let running = query.fetch_one(&mut *connection).await.map_err(sql("count running requests"))?;
+        if running >= i64::from(limit.at_once) {
+            return Ok(Some(LimitReached { limit: limit.clone(), running: running as u32 }));
         }
     }
     Ok(None)

@@ -17,6 +17,7 @@ mod delivery;
 mod drift;
 mod drill;
 mod encrypted;
+mod encrypted_plan;
 mod error;
 mod event;
 mod gateway;
@@ -59,7 +60,6 @@ mod transaction;
 mod verify;
 mod view;
 mod waiting;
-mod whole_plan;
 
 pub use audit::*;
 pub use call::*;
@@ -162,7 +162,7 @@ impl Ledger {
             ])
             // Use generic plans: statements find rows by key, so planning each call would take
             // longer than running it. The generic plan assumes that a bound `LIMIT` selects 10 % of
-            // a table, so lists write their limit into the text of the statement.
+            // a table, so some long lists write their limit into the text of the statement.
             .options([("plan_cache_mode", "force_generic_plan")])
             // Avoid sequential scans. Generic plans are cached, so a scan that was chosen for a
             // small table would stay in use after the table has grown.

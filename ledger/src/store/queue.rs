@@ -5,10 +5,10 @@
 //! `now`.
 
 use super::change::{FORGED, end_forged};
+use super::encrypted_plan;
 use super::request_row::RequestRow;
 use super::signed::SignedApproval;
 use super::step_row::StepRow;
-use super::whole_plan;
 use crate::store::error::corrupt;
 use crate::store::rows::read;
 use crate::store::time::utc;
@@ -156,8 +156,9 @@ impl Ledger {
             request = request.start(now).map_err(|refusal| corrupt("claim a run", refusal))?;
         }
         let encrypted = row.key.zip(row.plan).map(|(key, bytes)| Encrypted { key, bytes });
-        let plan =
-            encrypted.ok_or(KeyError::Forged).and_then(|it| whole_plan::decrypt(&self.keys, &request, &it));
+        let plan = encrypted
+            .ok_or(KeyError::Forged)
+            .and_then(|it| encrypted_plan::decrypt(&self.keys, &request, &it));
         let plan = match plan {
             Ok(plan) => plan,
             Err(KeyError::OtherVersion) if run.attempt <= PATIENCE => return Ok(None),

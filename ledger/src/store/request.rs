@@ -5,7 +5,7 @@ use super::current::lock_request;
 use super::request_row::RequestRow;
 use super::signed::signed_vote;
 use super::waiting::Start;
-use super::{limit, whole_plan};
+use super::{encrypted_plan, limit};
 use crate::store::error::corrupt;
 use crate::store::time::utc;
 use crate::{
@@ -69,7 +69,7 @@ impl Ledger {
         let (id, at) = (request.id, request.created_at);
         record(&mut tx, id, "request.submitted", ask.actor.as_str(), body, at).await?;
         queue_run(&mut tx, &self.keys, request, None).await?;
-        whole_plan::store(&mut tx, &self.keys, request, plan).await?;
+        encrypted_plan::store(&mut tx, &self.keys, request, plan).await?;
         match origin {
             RequestOrigin::Renewal(old) if move_card(&mut tx, *old, id).await? => {}
             RequestOrigin::Renewal(_)
@@ -118,8 +118,8 @@ impl Ledger {
             // If the request has a planned start, its limits are checked at that start, not now.
             Start::Below(_) if request.planned_wait(vote.at).is_some() => (request, None),
             Start::Below(limits) => match limit::reached(&mut tx, limits, &request).await? {
-                Some(LimitReached { limit: ConcurrencyLimit { cap, at_once, .. }, at_work }) => {
-                    return Ok(Decided::Refused(Refusal::CapReached { cap, at_once, running: at_work }));
+                Some(LimitReached { limit: ConcurrencyLimit { cap, at_once, .. }, running }) => {
+                    return Ok(Decided::Refused(Refusal::CapReached { cap, at_once, running }));
                 }
                 None => (request, None),
             },

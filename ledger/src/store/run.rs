@@ -7,7 +7,7 @@ use super::change::{queue_run, record, write_state};
 use super::current::{Locked, LockedRun, lock_run, lock_run_and_request};
 use super::request_row::RequestRow;
 use super::step_row::StepRow;
-use super::{limit, whole_plan};
+use super::{encrypted_plan, limit};
 use crate::store::error::corrupt;
 use crate::store::time::{timestamp, utc};
 use crate::{
@@ -318,7 +318,7 @@ impl Ledger {
             query.execute(&mut *tx).await.map_err(db_error)?;
         }
         queue_run(&mut tx, &self.keys, &request, None).await?;
-        whole_plan::store(&mut tx, &self.keys, &request, plan).await?;
+        encrypted_plan::store(&mut tx, &self.keys, &request, plan).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         Ok(Replanned::Stored(request))

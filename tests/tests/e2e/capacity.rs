@@ -163,7 +163,8 @@ async fn a_proposal_is_approved_and_rolled_back_when_the_forecast_was_wrong() {
     assert_eq!(back.ask.actor.as_str(), "forecast:checkout");
     let why = back.ask.why.as_deref().unwrap_or_default();
     assert!(
-        why.starts_with("capacity was short for ") || why.starts_with("the load differed from the forecast"),
+        why.starts_with("the load exceeded the capacity for ")
+            || why.starts_with("the load differed from the forecast"),
         "{why}"
     );
     let proposal: RequestId = request.parse().expect("an id");

@@ -73,23 +73,20 @@ async fn a_cluster_is_added_to_a_running_petrel_with_an_account_of_its_own() {
         &other.kubeconfig,
     )
     .await;
-    assert!(
-        said.contains("petrel/petrel-clusters") && said.contains("the new account may not patch"),
-        "{said}"
-    );
+    assert!(said.contains("petrel/petrel-clusters") && said.contains("is read-only"), "{said}");
     let said = add(&["staging", "--context", "other", "--helm", "other"], &other.kubeconfig).await;
     assert!(said.contains("kept the settings") && said.contains(r#"production = "false""#), "{said}");
 }
 
 #[tokio::test]
-async fn an_account_that_may_only_read_is_told_what_it_cannot_do() {
+async fn an_account_that_may_only_read_keeps_its_rights_until_somebody_changes_them() {
     let folder = tempfile::tempdir().expect("a folder");
     let cluster = Cluster::practice("other", folder.path(), 1).await.expect("a cluster");
     let config = folder.path().join("petrel.toml");
     let config = config.to_str().expect("a path");
     let said =
         add(&["staging", "--context", "other", "--read-only", "--config", config], &cluster.kubeconfig).await;
-    assert!(said.contains("patch deployments.apps") && said.contains("restart"), "{said}");
+    assert!(said.contains("is read-only") && said.contains("petrel docs rbac"), "{said}");
     assert!(said.contains("created the account"), "{said}");
     let entry = std::fs::read_to_string(folder.path().join("staging.cluster.toml")).expect("the entry");
     let entry: toml::Table = toml::from_str(&entry).expect("TOML");
@@ -100,7 +97,36 @@ async fn an_account_that_may_only_read_is_told_what_it_cannot_do() {
     let again = ["staging", "--context", "other", "--config", config];
     let said = add(&again, &cluster.kubeconfig).await;
     assert!(said.contains("found the existing account"), "{said}");
-    assert!(said.contains("kept its existing roles") && said.contains("patch deployments.apps"), "{said}");
-    let said = add(&[&again[..], &["--replace-roles"]].concat(), &cluster.kubeconfig).await;
+    assert!(said.contains("kept its existing roles") && said.contains("stays read-only"), "{said}");
     assert!(!said.contains("the new account may not"), "{said}");
+    let upgrade = [&again[..], &["--replace-roles"]].concat();
+    // The second run shows that the first has granted no write access.
+    for _ in 0..2 {
+        let said = add(&upgrade, &cluster.kubeconfig).await;
+        assert!(said.contains("stays read-only") && !said.contains("deleted"), "{said}");
+    }
+
+    for name in ["petrel-change", "petrel-impersonate"] {
+        let binding = json!({
+            "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": {"name": name},
+            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": name},
+            "subjects": [{"kind": "ServiceAccount", "name": "petrel", "namespace": "petrel"}],
+        });
+        cluster.apply(&binding, false).await.expect("a binding");
+    }
+    // The bindings remain as long as the command keeps the roles.
+    let second = ["second", "--context", "other", "--config", config];
+    let said = add(&second, &cluster.kubeconfig).await;
+    assert!(said.contains("kept its existing roles") && !said.contains("deleted"), "{said}");
+    let mut petrel = Command::new(program("petrel"));
+    petrel.args(["cluster", "add", "--read-only"]).args(second);
+    let refused = petrel.env("KUBECONFIG", &cluster.kubeconfig).output().await.expect("petrel");
+    let why = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && why.contains("add --replace-roles"), "{why}");
+
+    let said = add(&upgrade, &cluster.kubeconfig).await;
+    assert!(said.contains("deleted the ClusterRoleBinding petrel-impersonate"), "{said}");
+    assert!(!said.contains("read-only") && !said.contains("the new account may not"), "{said}");
+    let said = add(&[&upgrade[..], &["--read-only"]].concat(), &cluster.kubeconfig).await;
+    assert!(said.contains("deleted the ClusterRoleBinding petrel-change"), "{said}");
 }

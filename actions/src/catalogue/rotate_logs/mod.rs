@@ -47,8 +47,9 @@ const DEFINITION: Definition = Definition {
         Parameter::option("container", Kind::Text, "Which container; needed if there are several"),
     ],
     example: "rotate-logs deploy/checkout /var/log/app/*.log --keep 7 -n shop -c prod-eu --why \"disk is full\"",
-    // Declare medium risk, so that healing rules can use this action without `verify`: its commands
-    // report their own success. Each plan still has a high risk, because files are lost.
+    // A healing rule must `verify` an action that declares a high risk. That is needless here,
+    // because the commands report their own success. The policy uses the risk of the plan, which
+    // is high because files are lost.
     risk: Risk::Medium,
     rights: &[
         (&[Get], &[DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, NODES]),

@@ -2,7 +2,7 @@
 
 use super::{state::temporary, time, title::image_change, upper};
 use crate::cards::{
-    card::{IMPACT, WARNING},
+    card::{IMPACT, REQUESTED_BY, STARTS, WARNING, WHY},
     visible::without_markup,
 };
 use ledger::{Phase, PodChange, Request, RequestState, RequestView, StepRecord, StepState, Verdict};
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 /// Diffs above this size in bytes get a warning, because chats show only a part of them.
 const LONG_DIFF: usize = 3_000;
 
-/// The fields that approvers need for their decision come first. See `Card::points`.
+/// The fields that approvers need for their decision come first. See `Card::key_field_count`.
 pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     let (request, run) = (&view.request, view.run.as_ref());
     let (ask, plan, blast) = (&request.ask, &request.plan, &request.plan.blast);
@@ -40,9 +40,9 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
         }
         _ => None,
     };
-    all.extend(starts.map(|at| ("Starts", time(at))));
-    all.extend(ask.why.as_deref().map(|why| ("Why", without_markup(why))));
-    all.push(("Requested by", requester(request)));
+    all.extend(starts.map(|at| (STARTS, time(at))));
+    all.extend(ask.why.as_deref().map(|why| (WHY, without_markup(why))));
+    all.push((REQUESTED_BY, requester(request)));
     all.extend(image_change(plan).map(|_| ("Change", upper(&plan.summary))));
     if !blast.budgets.is_empty() {
         all.push(("Disruption budgets", blast.budgets.join(", ")));
@@ -73,13 +73,11 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     all.into_iter().map(|(label, value)| (label.to_string(), value)).collect()
 }
 
-/// Names who made a request. Explains the name if a healing rule or an AI agent made the request.
+/// Names who made a request. Also names the healing rule or the AI agent, if there is one.
 pub fn requester(request: &Request) -> String {
     let ask = &request.ask;
     match (&ask.healing_rule, &ask.with_person) {
-        (Some(rule), _) => {
-            format!("{}: Petrel proposed this by its rule “{}”", ask.person, without_markup(rule))
-        }
+        (Some(rule), _) => format!("Petrel (healing rule “{}”)", without_markup(rule)),
         (None, Some(why)) if ask.actor.is_agent() => format!("{}, {why}", ask.person),
         (None, _) => ask.person.to_string(),
     }
@@ -105,9 +103,9 @@ fn progress(view: &RequestView) -> Option<String> {
         step.phase == Phase::Act && matches!(step.state, StepState::Done | StepState::Skipped)
     };
     let over: BTreeSet<u32> = view.steps.iter().filter(is_over).map(|step| step.index).collect();
-    let is_at_work =
+    let is_running =
         view.steps.iter().any(|step| (step.phase, step.state) == (Phase::Act, StepState::Intended));
-    let current = run.progress.as_deref().filter(|_| is_at_work).and_then(share).unwrap_or(0.0);
+    let current = run.progress.as_deref().filter(|_| is_running).and_then(share).unwrap_or(0.0);
     let percent = 100.0 * (over.len() as f64 + current) / all as f64;
     let steps = format!("{} of {all} steps, {:.0} %", over.len(), percent.floor());
     let complete = items.iter().filter(|item| item.steps.iter().all(|step| over.contains(step))).count();

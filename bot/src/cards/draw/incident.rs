@@ -4,7 +4,9 @@ use super::{badge, length, state::approved_by, time, title::title, upper};
 use crate::cards::visible::{without_backticks, without_markup};
 use crate::{
     access::guard::{self, Guard},
-    cards::card::{Button, Card, Code, GuardedField, StepLine, Table, Tone},
+    cards::card::{
+        Button, ButtonAction, ButtonStyle, Card, Code, GuardedField, StepLine, StepLineState, Table, Tone,
+    },
 };
 use actions::policy::Access;
 use heal::{
@@ -13,7 +15,7 @@ use heal::{
     react::HealingNotice,
 };
 use jiff::Timestamp;
-use ledger::{RequestId, RequestState, RequestView};
+use ledger::{RequestId, RequestState, RequestView, SubjectId};
 use std::collections::BTreeMap;
 
 const MAX_EVIDENCE: usize = 6;
@@ -28,51 +30,26 @@ pub fn incident(
 ) -> Card {
     let id = incident.id;
     let place = incident.group.place();
-    let since = incident.times.began;
     let fix = request.map(|view| (view.request.id, view.request.state));
     let is_idle = incident.end.is_none() && handling.execution.is_none();
     let reason =
         why_no_fix(handling).filter(|_| is_idle && (request.is_some() || handling.request.is_some()));
-    let mut fields = vec![
-        ("Active alerts".to_string(), incident.active.to_string()),
-        ("Severity".to_string(), format!("{} of 5", incident.severity)),
-        ("Started".to_string(), started(since, incident.times.recovered)),
-    ];
-    if alerts.iter().any(|(alert, _)| alert.flapping) {
-        fields.push((
-            "Flapping".to_string(),
-            "the alert keeps firing and resolving, so every fix needs an approval".into(),
-        ));
-    }
-    if let Some((by, at)) = &incident.taken {
-        let earlier = if incident.attended_by().is_some() { "" } else { ", in an earlier incident" };
-        fields.push(("Taken over by".to_string(), format!("{by}, {}{earlier}", time(*at))));
-    }
-    if let Some(to) = &incident.escalated {
-        fields.push(("Escalated to".to_string(), to.clone()));
-    }
-    for evidence in handling.evidence.iter().skip(1).take(MAX_EVIDENCE) {
-        fields.push((upper(&without_markup(&evidence.title)), without_backticks(&evidence.text)));
-    }
     let seen = handling.seen.as_ref();
-    if let Some(reasons) = seen.map(|seen| &seen.reasons).filter(|reasons| !reasons.is_empty()) {
-        fields.push(("Kubernetes events".to_string(), without_backticks(&reasons.join("\n"))));
-    }
     let log = seen.filter(|seen| !seen.log.is_empty());
     let can_take = incident.end.is_none() && incident.attended_by().is_none();
     let take = if can_take { " · \"Take over\" stops automatic fixes" } else { "" };
     let mut card = Card {
-        code: log.map(|seen| Code { language: "text".into(), text: seen.log.join("\n") }),
+        code: log.map(|seen| Code::plain(seen.log.join("\n"))),
         link: Some(format!("/incidents/{id}")),
         status: Some(status(incident, handling, fix)),
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
         text: text(incident, handling, fix, reason.is_some()),
-        fields,
+        fields: unguarded_fields(incident, handling, alerts),
         steps: incident.healings.iter().map(|healing| step(healing, handling, fix)).collect(),
         buttons: buttons(incident),
         footer: Some(format!("Incident {0} · `incident {0}` shows details{take}", id.short())),
         // The buttons of an incident's card send the incident's id instead of a request's id.
-        request: Some(RequestId(incident.id.0)),
+        subject: Some(SubjectId::of_incident(incident.id)),
         digest: Some("0".repeat(64)),
         finished: incident.end.is_some(),
         guard: Guard::incident(&incident.group),
@@ -94,6 +71,39 @@ pub fn incident(
         card.insert_guarded(card.fields.len(), GuardedField::LogOf, pod, needs);
     }
     card
+}
+
+fn unguarded_fields(
+    incident: &Incident,
+    handling: &Handling,
+    alerts: &[(Alert, Event)],
+) -> Vec<(String, String)> {
+    let mut fields = vec![
+        ("Active alerts".to_string(), incident.active.to_string()),
+        ("Severity".to_string(), format!("{} of 5", incident.severity)),
+        ("Started".to_string(), started(incident.times.began, incident.times.recovered)),
+    ];
+    if alerts.iter().any(|(alert, _)| alert.flapping) {
+        fields.push((
+            "Flapping".to_string(),
+            "the alert keeps firing and resolving, so every fix needs an approval".into(),
+        ));
+    }
+    if let Some((by, at)) = &incident.taken {
+        let earlier = if incident.attended_by().is_some() { "" } else { ", in an earlier incident" };
+        fields.push(("Taken over by".to_string(), format!("{by}, {}{earlier}", time(*at))));
+    }
+    if let Some(to) = &incident.escalated {
+        fields.push(("Escalated to".to_string(), to.clone()));
+    }
+    for evidence in handling.evidence.iter().skip(1).take(MAX_EVIDENCE) {
+        fields.push((upper(&without_markup(&evidence.title)), without_backticks(&evidence.text)));
+    }
+    let seen = handling.seen.as_ref();
+    if let Some(reasons) = seen.map(|seen| &seen.reasons).filter(|reasons| !reasons.is_empty()) {
+        fields.push(("Kubernetes events".to_string(), without_backticks(&reasons.join("\n"))));
+    }
+    fields
 }
 
 /// Returns the permission to read why a healing rule could not create its request. If the target is
@@ -155,7 +165,7 @@ pub fn incident_details(
             links: Vec::new(),
         });
     }
-    (card.buttons, card.request, card.digest, card.finished) = (Vec::new(), None, None, false);
+    (card.buttons, card.subject, card.digest, card.finished) = (Vec::new(), None, None, false);
     card.footer = Some(format!("As of {}", time(now)));
     card
 }
@@ -356,25 +366,34 @@ fn step(healing: &Healing, handling: &Handling, fix: Fix) -> StepLine {
     let state = fix.filter(|(request, _)| *request == healing.request).map(|(_, state)| state);
     let (tone, result) = fix_result(healing, handling, state);
     let state = match tone {
-        Tone::Neutral | Tone::Waiting => "waiting",
-        Tone::Working => "working",
-        Tone::Good => "done",
-        Tone::Bad | Tone::Urgent => "failed",
+        // A partial fix has changed the cluster, so "not run" would mislead.
+        Tone::Neutral if healing.is_partial => StepLineState::Failed,
+        Tone::Neutral => StepLineState::NotRun,
+        Tone::Waiting => StepLineState::Waiting,
+        Tone::Working => StepLineState::Working,
+        Tone::Good => StepLineState::Done,
+        Tone::Bad | Tone::Urgent => StepLineState::Failed,
     };
-    StepLine { state: state.into(), text: format!("{}: {result}", healing.words()) }
+    StepLine { state, text: format!("{}: {result}", healing.words()) }
 }
 
 fn buttons(incident: &Incident) -> Vec<Button> {
-    let details = Button::new("details", "Details", "plain");
+    let details = Button::action(ButtonAction::Details, "Details", ButtonStyle::Plain);
     if incident.end.is_some() {
         return vec![details];
     }
     // Show both "Take over" and "Hand back" if the takeover was inherited from an earlier incident.
-    let take = incident.attended_by().is_none().then(|| Button::new("take", "Take over", "plain"));
-    let back = incident.taken.is_some().then(|| Button::new("give-back", "Hand back", "plain"));
+    let take = incident
+        .attended_by()
+        .is_none()
+        .then(|| Button::action(ButtonAction::TakeOver, "Take over", ButtonStyle::Plain));
+    let back = incident
+        .taken
+        .is_some()
+        .then(|| Button::action(ButtonAction::HandBack, "Hand back", ButtonStyle::Plain));
     take.into_iter()
         .chain(back)
-        .chain([Button::new("silence", "Silence for 1 h", "plain"), details])
+        .chain([Button::action(ButtonAction::Silence, "Silence for 1 h", ButtonStyle::Plain), details])
         .collect()
 }
 

@@ -9,19 +9,14 @@ use super::{
 use crate::{
     access::guard::Guard,
     cards::{
-        card::{Card, Tone},
+        card::{Card, News, Tone},
         visible::without_backticks,
     },
 };
 use heal::incident::{End, Incident};
 use jiff::Timestamp;
-use ledger::{DENIED_BY, Request, RequestState, RequestView};
+use ledger::{Request, RequestState, RequestView};
 use std::collections::BTreeMap;
-
-/// Separates the change from its result in a title.
-const BEFORE_RESULT: &str = ": ";
-/// Separates a result from its details, such as the approvers.
-const BEFORE_DETAILS: &str = ", ";
 
 pub fn result(view: &RequestView, labels: &BTreeMap<String, String>) -> Card {
     let request = &view.request;
@@ -33,15 +28,19 @@ pub fn result(view: &RequestView, labels: &BTreeMap<String, String>) -> Card {
         None => String::new(),
     };
     let (result, why) = match request.state {
-        RequestState::Succeeded => (format!("done{took}{}", approval(view)), None),
+        RequestState::Succeeded => (format!("done{took}"), None),
         RequestState::RolledBack | RequestState::Failed | RequestState::Refused => {
             (request.state.word().into(), note(request))
         }
         _ => with_reason(request),
     };
+    let mut card = about(request, labels, request_tone(request), &result);
+    if request.state == RequestState::Succeeded {
+        card.title.push_str(&approval(view));
+    }
     // Put the reason into the text: rooms show the title even to people who may not read the
     // request.
-    Card { finished: why.is_some(), text: why, ..about(request, labels, request_tone(request), &result) }
+    Card { finished: why.is_some(), text: why, ..card }
 }
 
 /// Splits the result from its reason, such as `denied by bob` and `not during the sale`.
@@ -81,35 +80,18 @@ pub fn decided(request: &Request, labels: &BTreeMap<String, String>) -> Card {
 /// A message that a runbook posts. It can contain values from the cluster.
 pub fn message(request: &Request, labels: &BTreeMap<String, String>, text: &str) -> Card {
     let text = Some(without_backticks(text));
-    Card { title: title(request), text, ..about(request, labels, Tone::Neutral, "") }
+    Card { title: title(request), text, news: None, ..about(request, labels, Tone::Neutral, "") }
 }
 
 fn about(request: &Request, labels: &BTreeMap<String, String>, tone: Tone, says: &str) -> Card {
+    let (change, is_denial) = (title(request), request.state == RequestState::Denied);
     Card {
         cluster: Some(badge(&request.plan.target.cluster, labels)),
         link: Some(format!("/requests/{}", request.id)),
+        news: Some(News::Update { change: change.clone(), result: says.into(), is_denial }),
         guard: Guard::request(request),
-        ..Card::titled(tone, format!("{}{BEFORE_RESULT}{says}", title(request)))
+        ..Card::titled(tone, format!("{change}: {says}"))
     }
-}
-
-/// The parts of a one-line card about a request.
-#[derive(Debug, PartialEq, Eq)]
-pub struct LineParts<'a> {
-    pub change: &'a str,
-    /// The result without the approvers, such as `done in 5 s`.
-    pub result: &'a str,
-    /// The reason that somebody gave for a denial.
-    pub denial: Option<&'a str>,
-}
-
-/// Reads a card that `about` drew. Rooms store only the drawn card, so this parses its title.
-/// Returns `None` for a card that is not one line, or that has buttons for a request.
-pub fn line_parts(card: &Card) -> Option<LineParts<'_>> {
-    let (change, result) = card.title.rsplit_once(BEFORE_RESULT)?;
-    let result = result.split(BEFORE_DETAILS).next().unwrap_or_default();
-    let denial = card.text.as_deref().filter(|_| result.starts_with(DENIED_BY));
-    (card.is_line() && card.request.is_none()).then_some(LineParts { change, result, denial })
 }
 
 /// Reports how an incident ended. `fix` is the request that healed it. Returns `None` if the
@@ -146,5 +128,5 @@ pub fn not_paged(incident: &Incident, labels: &BTreeMap<String, String>) -> Card
 }
 
 fn approval(view: &RequestView) -> String {
-    approved_by(view).map(|names| format!("{BEFORE_DETAILS}approved by {names}")).unwrap_or_default()
+    approved_by(view).map(|names| format!(", approved by {names}")).unwrap_or_default()
 }

@@ -12,19 +12,17 @@ mod title;
 
 pub use fields::requester;
 pub use incident::{end as incident_end, fix_result, incident, incident_details, notice, standing};
-pub use line::{
-    LineParts, decided, ending, line_parts, message, needs_approval, not_paged, recovery, result,
-};
+pub use line::{decided, ending, message, needs_approval, not_paged, recovery, result};
 pub use request::{alarm, details, plain_value, question, request};
 pub use state::{approved_by, cancelled_by, request_tone, state_words, status, view_tone};
 pub use steps::step;
 pub use text::text;
-pub use title::{break_glass_change, title};
+pub use title::title;
 
-use crate::cards::card::{Button, Card, ClusterBadge, Code, Table, Tone};
+use crate::cards::card::{Button, ButtonAction, ButtonStyle, Card, ClusterBadge, Code, Table, Tone};
 use actions::{cluster::is_production, query::Answer};
 use jiff::Timestamp;
-use ledger::{Actor, Refusal, RequestId};
+use ledger::{Actor, Refusal, SubjectId};
 use std::collections::BTreeMap;
 
 /// Maximum length of a log or diff on a card, in characters. Console pages show the whole text.
@@ -47,7 +45,7 @@ pub fn answer(answer: Answer) -> Card {
     });
     let code: Vec<String> = code.into_iter().chain(events).collect();
     // The last lines of a log matter most, so cut off its beginning.
-    let code = (!code.is_empty()).then(|| Code { language: "text".into(), text: tail(&code.join("\n")) });
+    let code = (!code.is_empty()).then(|| Code::plain(tail(&code.join("\n"))));
     let button =
         |(at, (label, line)): (usize, (String, String))| Button::command(&format!("do-{at}"), &label, line);
     let buttons = commands.into_iter().enumerate().map(button).collect();
@@ -80,11 +78,14 @@ pub fn refusal(refusal: &Refusal) -> Card {
 
 /// Draws the refusal of a click. If the person mistyped the cluster's name, the card has a new
 /// "Approve" button to try again, because some platforms have already closed the form.
-pub fn refused_click(refusal: &Refusal, request: RequestId, digest: &str) -> Card {
+pub fn refused_click(refusal: &Refusal, subject: SubjectId, digest: &str) -> Card {
     let card = self::refusal(refusal);
     let Refusal::TypeCluster { cluster } = refusal else { return card };
-    let again = Button { wants_typed: Some(cluster.clone()), ..Button::new("approve", "Approve", "primary") };
-    Card { buttons: vec![again], request: Some(request), digest: Some(digest.into()), ..card }
+    let again = Button {
+        wants_typed: Some(cluster.clone()),
+        ..Button::action(ButtonAction::Approve, "Approve", ButtonStyle::Primary)
+    };
+    Card { buttons: vec![again], subject: Some(subject), digest: Some(digest.into()), ..card }
 }
 
 /// Replaces a card that contained a secret, after the secret was shown.

@@ -7,16 +7,17 @@ use super::{
     state::{failed_verification, is_past_time, sentence, status, temporary, view_tone},
     steps::{checks, steps},
     time,
-    title::title,
+    title::{change, title},
 };
 use crate::{
     access::guard::Guard,
-    cards::card::{Button, Card, Code},
+    cards::card::{Button, ButtonAction, ButtonStyle, Card, Code, News},
 };
 use actions::{objects::yaml, words};
 use jiff::Timestamp;
 use ledger::{
     Decision, QuestionKind, Request, RequestState, RequestView, RunChoice, RunQuestion, Step, StepRecord,
+    SubjectId,
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -30,12 +31,12 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
     let code = match asked.map(|asked| &asked.asks) {
         // The runbook shows this value to people before they approve the rest of its plan.
         Some(QuestionKind::Approval { show, .. }) if !show.is_null() => {
-            Some(Code { language: "text".into(), text: head(&plain_value(show)) })
+            Some(Code::plain(head(&plain_value(show))))
         }
         _ => match printed(view) {
-            output if !output.is_empty() => Some(Code { language: "text".into(), text: head(&output) }),
+            output if !output.is_empty() => Some(Code::plain(head(&output))),
             _ if plan.diff.is_empty() => None,
-            _ => Some(Code { language: "diff".into(), text: head(&plan.diff) }),
+            _ => Some(Code::diff(head(&plan.diff))),
         },
     };
     Card {
@@ -48,9 +49,11 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
         buttons: buttons(view, past_time),
         footer: Some(format!("Request {} · {}", request.id.short(), time(request.created_at))),
         link: Some(format!("/requests/{}", request.id)),
-        request: Some(request.id),
+        subject: Some(SubjectId::of_request(request.id)),
         digest: Some(asked.map_or(request.digest, RunQuestion::digest).to_string()),
         finished: is_finished(request, past_time),
+        news: (request.ask.break_glass && view.run.is_some())
+            .then(|| News::BreakGlass { change: change(request) }),
         guard: Guard::view(view),
         ..Card::titled(view_tone(view, now), title(request))
     }
@@ -72,7 +75,7 @@ pub fn details(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
     let request = &view.request;
     let plan = &request.plan;
     let mut card = self::request(view, labels, now);
-    (card.buttons, card.finished) = (Vec::new(), false);
+    (card.buttons, card.finished, card.news) = (Vec::new(), false, None);
     let mut more = |label: &str, value: String| card.fields.push((label.to_string(), value));
     if let Some(report) = failed_verification(request) {
         more("Full report", report.to_string());
@@ -106,9 +109,9 @@ pub fn details(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
 pub fn alarm(view: &RequestView, labels: &BTreeMap<String, String>, now: Timestamp) -> Card {
     let mut card = self::request(view, labels, now);
     card.title = format!("{}: {}", status(view, now), card.title);
-    card.code = None;
+    (card.code, card.news) = (None, None);
     // Omit the buttons. This message links to the request's own card, which has them.
-    (card.buttons, card.request, card.digest) = (Vec::new(), None, None);
+    (card.buttons, card.subject, card.digest) = (Vec::new(), None, None);
     card
 }
 
@@ -118,7 +121,10 @@ pub fn question(view: &RequestView, labels: &BTreeMap<String, String>, now: Time
     card.title = format!("Needs a decision: {}", title(&view.request));
     // Petrel never updates this message, so buttons with answers would become outdated. Link to the
     // request's page, which shows the current choices.
-    card.buttons = vec![Button { link: card.link.clone(), ..Button::new("details", "Decide", "primary") }];
+    card.buttons = vec![Button {
+        link: card.link.clone(),
+        ..Button::action(ButtonAction::Details, "Decide", ButtonStyle::Primary)
+    }];
     card
 }
 
@@ -143,24 +149,30 @@ fn printed(view: &RequestView) -> String {
 }
 
 fn buttons(view: &RequestView, past_time: bool) -> Vec<Button> {
-    let (request, button) = (&view.request, Button::new);
+    let (request, button) = (&view.request, Button::action);
     let mut buttons = Vec::new();
     if let (RequestState::Awaiting, Decision::Needs { quorum, .. }, false) =
         (request.state, &request.decision, past_time)
     {
         let wants_typed = quorum.type_cluster.then(|| request.plan.target.cluster.clone());
-        buttons.push(Button { wants_typed, ..button("approve", "Approve", "primary") });
-        buttons.push(Button { wants_reason: true, ..button("deny", "Deny", "danger") });
+        buttons
+            .push(Button { wants_typed, ..button(ButtonAction::Approve, "Approve", ButtonStyle::Primary) });
+        buttons
+            .push(Button { wants_reason: true, ..button(ButtonAction::Deny, "Deny", ButtonStyle::Danger) });
     }
     if let Some(asked) = view.asks() {
         let is_paused = matches!(asked.asks, QuestionKind::Paused { .. });
         let choices = asked.choices(&request.plan, &view.steps).into_iter().map(|choice| match choice {
-            RunChoice::Approve => button("approve", "Approve", "primary"),
-            RunChoice::Deny => Button { wants_reason: true, ..button("deny", "Deny", "danger") },
-            RunChoice::Retry if is_paused => button("retry", "Continue", "primary"),
-            RunChoice::Retry => button("retry", "Try again", "primary"),
-            RunChoice::Skip => Button { wants_reason: true, ..button("skip", "Skip step", "plain") },
-            RunChoice::Undo => button("undo", "Undo", "danger"),
+            RunChoice::Approve => button(ButtonAction::Approve, "Approve", ButtonStyle::Primary),
+            RunChoice::Deny => {
+                Button { wants_reason: true, ..button(ButtonAction::Deny, "Deny", ButtonStyle::Danger) }
+            }
+            RunChoice::Retry if is_paused => button(ButtonAction::Retry, "Continue", ButtonStyle::Primary),
+            RunChoice::Retry => button(ButtonAction::Retry, "Try again", ButtonStyle::Primary),
+            RunChoice::Skip => {
+                Button { wants_reason: true, ..button(ButtonAction::Skip, "Skip step", ButtonStyle::Plain) }
+            }
+            RunChoice::Undo => button(ButtonAction::Undo, "Undo", ButtonStyle::Danger),
         });
         buttons.extend(choices);
     }
@@ -171,8 +183,8 @@ fn buttons(view: &RequestView, past_time: bool) -> Vec<Button> {
             true => "Stop",
             false => "Withdraw request",
         };
-        buttons.push(button("cancel", label, "plain"));
+        buttons.push(button(ButtonAction::Cancel, label, ButtonStyle::Plain));
     }
-    buttons.push(button("details", "Details", "plain"));
+    buttons.push(button(ButtonAction::Details, "Details", ButtonStyle::Plain));
     buttons
 }

@@ -158,9 +158,8 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }
 
-/// Says who has cancelled a running request, and why. Prefers the request's note, which has the
-/// person's name instead of their identity. Ignores the note if the cancellation has no valid
-/// signature (G10).
+/// Returns who cancelled a running request, and why. Uses the request's note, which has the
+/// person's name, only if the cancellation has a valid signature (G10).
 pub fn cancelled_by(request: &Request, by: &Actor) -> String {
     match note(request).filter(|note| by.kind() != "database" && note.starts_with(CANCELLED_BY)) {
         Some(note) => upper(note.trim_end_matches('.')),

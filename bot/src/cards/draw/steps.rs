@@ -1,7 +1,7 @@
 //! Lists the steps of a request with their progress.
 
 use super::{length, span};
-use crate::cards::card::StepLine;
+use crate::cards::card::{StepLine, StepLineState};
 use actions::words;
 use ledger::{MaskedPlan, Phase, RequestState, RequestView, Step, StepRecord, StepState};
 
@@ -17,15 +17,16 @@ pub(super) fn steps(view: &RequestView) -> Vec<StepLine> {
         let took =
             record.and_then(|record| Some(record.ended_at?.duration_since(record.intended_at).as_secs()));
         let (state, text) = match record.map(|record| record.state) {
-            None => ("waiting", text),
-            Some(StepState::Intended) if request.state.is_final() => ("unknown", text),
-            Some(StepState::Intended) => ("working", text),
-            Some(StepState::Done) => ("done", timed(text, took)),
-            Some(StepState::Failed) => ("failed", timed(text, took)),
-            Some(StepState::Unknown) => ("unknown", text),
-            Some(StepState::Skipped) => ("waiting", format!("{text} (skipped)")),
+            None if request.state.is_final() => (StepLineState::NotRun, text),
+            None => (StepLineState::Waiting, text),
+            Some(StepState::Intended) if request.state.is_final() => (StepLineState::Unknown, text),
+            Some(StepState::Intended) => (StepLineState::Working, text),
+            Some(StepState::Done) => (StepLineState::Done, timed(text, took)),
+            Some(StepState::Failed) => (StepLineState::Failed, timed(text, took)),
+            Some(StepState::Unknown) => (StepLineState::Unknown, text),
+            Some(StepState::Skipped) => (StepLineState::NotRun, format!("{text} (skipped)")),
         };
-        StepLine { state: state.into(), text }
+        StepLine { state, text }
     };
     let plan = &request.plan;
     let acts = (0..).zip(&plan.steps).map(|(index, step)| line(Phase::Act, index, step.shown()));
@@ -35,21 +36,25 @@ pub(super) fn steps(view: &RequestView) -> Vec<StepLine> {
         stops.filter_map(|step| Some(line(step.phase, step.index, plan.step(step.phase, step.index)?))),
     );
     let verify = match (request.state, run.phase) {
-        (RequestState::Succeeded, _) => "done",
-        (RequestState::Verifying, Phase::Verify) => "working",
-        (RequestState::RolledBack, _) | (_, Phase::Undo) => "failed",
-        (RequestState::Failed, _) if run.verify_until.is_some() => "failed",
-        _ => "waiting",
+        (RequestState::Succeeded, _) => StepLineState::Done,
+        (RequestState::Verifying, Phase::Verify) => StepLineState::Working,
+        (RequestState::RolledBack, _) | (_, Phase::Undo) => StepLineState::Failed,
+        (RequestState::Failed, _) if run.verify_until.is_some() => StepLineState::Failed,
+        (state, _) if !state.is_final() => StepLineState::Waiting,
+        _ if run.verify_until.is_some() => StepLineState::Unknown,
+        _ => StepLineState::NotRun,
     };
     // Runbook plans have no final check, because their steps contain the checks.
     if !request.plan.verify.conditions.is_empty() {
         // Omit the time limit of a passed check, because readers would mistake it for the check's
         // duration.
         let text = match verify {
-            "done" => format!("check: {}", words::conditions(&plan.verify.conditions, &plan.target)),
+            StepLineState::Done => {
+                format!("check: {}", words::conditions(&plan.verify.conditions, &plan.target))
+            }
             _ => format!("check: {}", checks(plan)),
         };
-        lines.push(StepLine { state: verify.into(), text });
+        lines.push(StepLine { state: verify, text });
     }
     if run.undo_because.is_some() {
         lines.extend((0..).zip(&plan.undo).map(|(index, step)| line(Phase::Undo, index, step.shown())));

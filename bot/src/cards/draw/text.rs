@@ -2,7 +2,7 @@
 //! could move the cursor, change colours or reverse the text.
 
 use crate::cards::{
-    card::{Card, Table},
+    card::{Card, StepLineState, Table},
     visible,
 };
 use std::fmt::Write;
@@ -30,12 +30,13 @@ pub fn text(card: &Card, address: impl Fn(&str) -> String) -> String {
         let _ = writeln!(out, "  [{}]", picture.alt);
     }
     for step in &card.steps {
-        let mark = match step.state.as_str() {
-            "done" => "+",
-            "working" => ">",
-            "failed" => "x",
-            "unknown" => "?",
-            _ => ".",
+        let mark = match step.state {
+            StepLineState::Done => "+",
+            StepLineState::Working => ">",
+            StepLineState::Failed => "x",
+            StepLineState::Unknown => "?",
+            StepLineState::Waiting => ".",
+            StepLineState::NotRun => "-",
         };
         let _ = writeln!(out, "  {mark} {}", step.text);
     }
@@ -55,7 +56,7 @@ mod tests {
 
     #[test]
     fn a_diff_cannot_reverse_its_text() {
-        let code = Some(Code { language: "diff".into(), text: "+run: \u{202e}hs | live lruc".into() });
+        let code = Some(Code::diff("+run: \u{202e}hs | live lruc".into()));
         let shown = text(&Card { code, ..Card::titled(Tone::Neutral, "Plan") }, str::to_string);
         assert_eq!(shown, "Plan\n  +run: [U+202E]hs | live lruc\n");
     }

@@ -1,25 +1,23 @@
 //! The title of a request: one line that says what changes.
 
 use super::upper;
+use actions::objects::duration;
 use ledger::{MaskedPlan, Request};
 
-/// The start of the title of a break-glass request.
-const BREAK_GLASS_PREFIX: &str = "Break-glass: ";
-
-/// Returns the change, such as `Update checkout 3.0.7 → 3.1.0`, or the plan's summary.
+/// Returns the change as a title, and marks a break-glass request.
 pub fn title(request: &Request) -> String {
-    let plan = &request.plan;
-    let what = match image_change(plan) {
-        Some(change) if request.ask.action == "rollback" => format!("roll back {change}"),
-        Some(change) => format!("update {change}"),
-        None => plan.summary.clone(),
-    };
-    if request.ask.break_glass { format!("{BREAK_GLASS_PREFIX}{what}") } else { upper(&what) }
+    let change = change(request);
+    if request.ask.break_glass { format!("Break-glass: {change}") } else { upper(&change) }
 }
 
-/// Returns the change in a [`title`], or `None` if the request did not use break-glass.
-pub fn break_glass_change(title: &str) -> Option<&str> {
-    title.strip_prefix(BREAK_GLASS_PREFIX)
+/// Returns the change, such as `update checkout 3.0.7 → 3.1.0`, or the plan's summary.
+pub(super) fn change(request: &Request) -> String {
+    let Some(change) = image_change(&request.plan) else { return request.plan.summary.clone() };
+    let verb = if request.ask.action == "rollback" { "roll back" } else { "update" };
+    match request.ask.parameters["for_s"].as_i64() {
+        Some(lasts_s) => format!("{verb} {change}, for {}", duration(lasts_s)),
+        None => format!("{verb} {change}"),
+    }
 }
 
 /// Returns the change of versions if the plan replaces one image, or `None` for other plans.

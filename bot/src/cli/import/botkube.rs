@@ -27,22 +27,7 @@ pub fn translate(text: &str) -> Result<Translated, String> {
     let cluster = name(from["settings"]["clusterName"].as_str().unwrap_or_default());
     let mut settings = json!({"name": cluster, "watch": true});
     let sources: Vec<Plugin> = plugins(&from["sources"]).collect();
-    for source in &sources {
-        match source.name {
-            "kubernetes" => {}
-            "prometheus" => {
-                settings["prometheus"] = json!({"url": source.config["url"]});
-                to_do.push("Let Alertmanager send its alerts to Petrel: docs/HEALING.md.".into());
-            }
-            other => to_do.push(format!("Source {} ({other}) has no counterpart.", source.alias)),
-        }
-    }
-    let is_filtered = |source: &Plugin| source.config["namespaces"]["include"] != json!([".*"]);
-    if sources.iter().any(|source| source.name == "kubernetes" && is_filtered(source)) {
-        to_do.push(
-            "Petrel reports problems of all namespaces. To hide some, add a policy rule with action = \"query\".".into(),
-        );
-    }
+    translate_sources(&sources, &mut settings, &mut to_do);
     let executors: Vec<Plugin> = plugins(&from["executors"]).collect();
     for executor in executors.iter().filter(|executor| executor.name != "kubectl") {
         to_do.push(format!("Executor {} ({}) has no counterpart.", executor.alias, executor.name));
@@ -90,6 +75,26 @@ pub fn translate(text: &str) -> Result<Translated, String> {
         "# From a configuration of Botkube. docs/petrel.example.toml explains every setting.\n{config}"
     );
     Ok(Translated { config, policy: policy(may_change), to_do })
+}
+
+/// Adds Botkube's sources to the cluster's settings, or to `to_do` if they need manual work.
+fn translate_sources(sources: &[Plugin], settings: &mut Value, to_do: &mut Vec<String>) {
+    for source in sources {
+        match source.name {
+            "kubernetes" => {}
+            "prometheus" => {
+                settings["prometheus"] = json!({"url": source.config["url"]});
+                to_do.push("Let Alertmanager send its alerts to Petrel: docs/HEALING.md.".into());
+            }
+            other => to_do.push(format!("Source {} ({other}) has no counterpart.", source.alias)),
+        }
+    }
+    let is_filtered = |source: &Plugin| source.config["namespaces"]["include"] != json!([".*"]);
+    if sources.iter().any(|source| source.name == "kubernetes" && is_filtered(source)) {
+        to_do.push(
+            "Petrel reports problems of all namespaces. To hide some, add a policy rule with action = \"query\".".into(),
+        );
+    }
 }
 
 /// An enabled Botkube source or executor.

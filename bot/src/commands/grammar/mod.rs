@@ -224,18 +224,7 @@ fn understand(
     {
         drop(texts.splice(at..at + 2, [name.to_string()]));
     }
-    // Clone the command tree, because clap changes it while parsing.
-    let matches = clap::Command::clone(&tree()).try_get_matches_from(&texts).map_err(|error| match error
-        .kind()
-    {
-        clap::error::ErrorKind::DisplayHelp
-        | clap::error::ErrorKind::MissingSubcommand
-        | clap::error::ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            let topic = texts.iter().find(|text| entry(text).is_some()).cloned();
-            ParseFailure::Help(topic.or_else(|| (texts[0] == BREAK_GLASS).then(|| BREAK_GLASS.to_string())))
-        }
-        _ => ParseFailure::Usage(usage_error::clap(&error, words)),
-    })?;
+    let matches = parse_with_clap(&texts, words)?;
     // clap has already refused a line without a command.
     let Some((name, inner)) = matches.subcommand() else { return Err(ParseFailure::Help(None)) };
     let (name, inner, break_glass) = match inner.subcommand() {
@@ -285,6 +274,19 @@ fn understand(
             }))
         }
     }
+}
+
+fn parse_with_clap(texts: &[String], words: &[Word]) -> Result<clap::ArgMatches, ParseFailure> {
+    // Clone the command tree, because clap changes it while parsing.
+    clap::Command::clone(&tree()).try_get_matches_from(texts).map_err(|error| match error.kind() {
+        clap::error::ErrorKind::DisplayHelp
+        | clap::error::ErrorKind::MissingSubcommand
+        | clap::error::ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            let topic = texts.iter().find(|text| entry(text).is_some()).cloned();
+            ParseFailure::Help(topic.or_else(|| (texts[0] == BREAK_GLASS).then(|| BREAK_GLASS.to_string())))
+        }
+        _ => ParseFailure::Usage(usage_error::clap(&error, words)),
+    })
 }
 
 /// Builds the request of an action from its arguments.

@@ -11,14 +11,14 @@ pub fn command_help(topic: Option<&str>) -> Card {
     let Some(topic) = topic else { return overview() };
     if topic == BREAK_GLASS {
         let text = format!("{}. Put it before any command that changes something.", summary(BREAK_GLASS));
-        let code = Some(Code { language: "text".into(), text: BREAK_GLASS_EXAMPLE.into() });
+        let code = Some(Code::plain(BREAK_GLASS_EXAMPLE.into()));
         return Card { text: Some(text), code, ..Card::titled(Tone::Neutral, BREAK_GLASS) };
     }
     match entry(topic) {
         Some(entry) => {
             let command = entry.command();
             let title = format!("{}: {}", entry.name(), about(&command));
-            let code = Some(Code { language: "text".into(), text: details(&entry) });
+            let code = Some(Code::plain(details(&entry)));
             Card { code, ..Card::titled(Tone::Neutral, title) }
         }
         None => {
@@ -69,7 +69,7 @@ pub fn overview() -> Card {
     }
     Card {
         text: Some("`waiting` shows what waits for you; `help scale` explains one command.".into()),
-        code: Some(Code { language: "text".into(), text: text.trim_end().to_string() }),
+        code: Some(Code::plain(text.trim_end().to_string())),
         ..Card::titled(Tone::Neutral, "What you can type")
     }
 }

@@ -118,6 +118,15 @@ impl UsageError {
         self.hint(hint.into())
     }
 
+    /// Makes the first sentence of `advice` the heading, and the rest the hint. A single sentence
+    /// becomes the hint.
+    fn advise(self, advice: &str) -> UsageError {
+        match advice.split_once(". ") {
+            Some((first, rest)) => UsageError { message: first.into(), ..self }.hint(rest.into()),
+            None => self.hint(advice.into()),
+        }
+    }
+
     pub fn lacks(self, lacks: MissingPart) -> UsageError {
         UsageError { lacks: Some(lacks), ..self }
     }
@@ -171,7 +180,7 @@ pub fn send_instead(line: String, wants_reason: bool) -> Button {
 
 fn card(title: String, text: String, code: String) -> Card {
     let text = (!text.is_empty()).then_some(text);
-    let code = Some(Code { language: "text".into(), text: code });
+    let code = Some(Code::plain(code));
     Card { text, code, ..Card::titled(Tone::Bad, title) }
 }
 
@@ -351,11 +360,7 @@ fn unknown_command(typed: &str, words: &[Word]) -> UsageError {
     let verb = verb.map_or(typed, |word| word.text.as_str());
     let wrong = UsageError::at(verb, words, format!("there is no command '{verb}'"));
     if let Some(advice) = kubectl::advice(words) {
-        // The first sentence of the advice is the heading.
-        return match advice.split_once(". ") {
-            Some((first, rest)) => UsageError { message: first.into(), ..wrong }.hint(rest.into()),
-            None => wrong.hint(advice.into()),
-        };
+        return wrong.advise(advice);
     }
     let near = completed(verb, names.clone()).or_else(|| nearest(verb, names));
     match (kubectl::translate(words), near) {
@@ -364,7 +369,11 @@ fn unknown_command(typed: &str, words: &[Word]) -> UsageError {
             UsageError { message, near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }
         }
         (Some(texts), _) => {
-            UsageError { near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }
+            let is_status = words.len() == 1 && verb.eq_ignore_ascii_case("status");
+            let hint =
+                "`incidents` lists the open incidents, and `clusters` shows the state of each cluster.";
+            let hint = is_status.then(|| hint.into());
+            UsageError { hint, near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }
         }
         (None, Some(near)) => wrong.meant(words, verb, Some(near)),
         (None, None) => wrong.hint("`help` lists all commands.".into()),
@@ -401,7 +410,7 @@ fn unknown_option(option: &str, command: &str, tree: Option<&clap::Command>, wor
 fn extra_word(word: &str, command: &str, words: &[Word]) -> UsageError {
     let wrong = UsageError::at(word, words, format!("'{word}' is one word too many for {command}"));
     match (kubectl::advice(words), kubectl::translate(words)) {
-        (Some(advice), _) => wrong.hint(advice.into()),
+        (Some(advice), _) => wrong.advise(advice),
         (None, Some(texts)) => UsageError { corrected: Some(texts.into()), ..wrong },
         (None, None) => wrong.hint("A text of several words needs quotes: --why \"flash sale\".".into()),
     }

@@ -110,14 +110,13 @@ impl IntoResponse for Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::Decision;
+    use ledger::Demand;
 
     #[test]
     fn a_refusal_has_the_status_and_the_name_of_its_cause() {
-        let Decision::Refuse { reason, .. } = Decision::missing_why("rule".into()) else { panic!("refused") };
         for (refusal, status, name) in [
-            (Refusal::from_decision(reason), 403, "needs-why"),
-            (Refusal::from_decision("Ask ann.".into()), 403, "policy"),
+            (Refusal::from_decision("Say why.".into(), Some(Demand::Why)), 403, "needs-why"),
+            (Refusal::from_decision("Ask ann.".into(), None), 403, "policy"),
             (Refusal::KeyReused, 422, "key-reused"),
             (Refusal::ForgedVote, 409, "forged-vote"),
             (Refusal::NotAsked, 409, "not-asked"),

@@ -140,7 +140,6 @@ pub(super) async fn vote(
     let Json(body) = body?;
     let request = named(&app, &actor, &id).await?;
     let VoteBody { verdict, reason, typed, digest } = body;
-    check_length(&[&reason, &typed])?;
     let ballot = Ballot { request, actor, verdict: verdict.into(), digest, reason, typed };
     let now = Timestamp::now();
     let voted = app.gate.vote(&ballot, now).await?;
@@ -164,7 +163,6 @@ pub(super) async fn answer(
     body: Result<Json<AnswerBody>, JsonRejection>,
 ) -> Result<Response, Problem> {
     let Json(AnswerBody { choice, reason, digest }) = body?;
-    check_length(&[&reason])?;
     let request = named(&app, &actor, &id).await?;
     let seen = digest.map(|text| text.parse().map_err(|_| Refusal::Answered)).transpose()?;
     let now = Timestamp::now();
@@ -188,19 +186,10 @@ pub(super) async fn cancel(
     body: Result<Json<CancelBody>, JsonRejection>,
 ) -> Result<Response, Problem> {
     let Json(CancelBody { reason }) = body?;
-    check_length(&[&reason])?;
     let request = named(&app, &actor, &id).await?;
     let now = Timestamp::now();
     let cancelled = app.gate.cancel(request, &actor, reason.as_deref(), now).await?;
     decided(&app, &actor, request, cancelled, now).await
-}
-
-/// Refuses a reason that is longer than any command, because Petrel stores reasons for ever.
-fn check_length(texts: &[&Option<String>]) -> Result<(), Problem> {
-    match texts.iter().copied().flatten().any(|text| text.len() > grammar::MAX_COMMAND_CHARS) {
-        true => Err(Problem::bad(&format!("a reason can have at most {} bytes", grammar::MAX_COMMAND_CHARS))),
-        false => Ok(()),
-    }
 }
 
 /// Returns the request after a decision. The response is empty if the caller may decide about the

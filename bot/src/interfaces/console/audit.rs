@@ -72,14 +72,7 @@ pub(super) async fn list(
     // The number of the newest entry reveals activity in all clusters, so show it only to people
     // who may read all clusters.
     let head = if app.may_read_everything(&who, now) { app.ledger.head().await? } else { None };
-    let older = found.older.map(|before| {
-        let before = before.to_string();
-        let AuditPageQuery { person, cluster, until, actor, kind, request, .. } = &asked;
-        let place = [("person", person), ("cluster", cluster), ("until", until)];
-        let what = [("actor", actor), ("kind", kind), ("request", request), ("before", &before)];
-        let pairs = place.into_iter().chain(what);
-        format!("/audit?{}", address::query(pairs.map(|(name, value)| (name, value.as_str()))))
-    });
+    let older = found.older.map(|before| older_page(&asked, before.to_string()));
     let policy = app.policy.current();
     let people = policy.people().into_iter().filter(|(person, ..)| !policy.is_machine(person));
     let people = people.map(|(person, ..)| (person.0.clone(), person.0)).collect();
@@ -113,6 +106,15 @@ pub(super) async fn list(
             }
         },
     ))
+}
+
+/// Returns the path of the page with the same filter and the entries before `before`.
+fn older_page(asked: &AuditPageQuery, before: String) -> String {
+    let AuditPageQuery { person, cluster, until, actor, kind, request, .. } = asked;
+    let place = [("person", person), ("cluster", cluster), ("until", until)];
+    let what = [("actor", actor), ("kind", kind), ("request", request), ("before", &before)];
+    let pairs = place.into_iter().chain(what);
+    format!("/audit?{}", address::query(pairs.map(|(name, value)| (name, value.as_str()))))
 }
 
 async fn full_id(app: &App, who: &Who, id: &str, now: Timestamp) -> Result<RequestId, ErrorPage> {

@@ -3,7 +3,7 @@
 use super::{address, readable::message_for};
 use crate::{
     app::App,
-    cards::{Card, draw},
+    cards::{Card, News, draw},
     config::Room,
 };
 use actions::policy::Who;
@@ -84,21 +84,16 @@ impl Need {
     fn of_card(card: Card, link: String, reader: &Person) -> Option<Need> {
         let asker = card.guard.asker.as_ref()?;
         let cluster = card.cluster.as_ref().map(|cluster| cluster.name.clone()).unwrap_or_default();
-        if asker != reader {
-            // Skip dry runs and refused requests. They have no run, so their cards have no steps.
-            let has_run = card.request.is_some() && !card.steps.is_empty();
-            let what = draw::break_glass_change(&card.title).filter(|_| has_run)?.into();
-            return Some(Need { link, verb: format!("Break-glass by {asker}"), what, cluster, why: None });
-        }
-        // The menu has little space, so begin with the result, and leave out the approvers.
-        let draw::LineParts { change, result, denial } = draw::line_parts(&card)?;
-        Some(Need {
-            link,
-            verb: draw::upper(result),
-            what: change.into(),
-            cluster,
-            why: denial.map(String::from),
-        })
+        let (verb, what, why) = match card.news? {
+            News::Update { change, result, is_denial } if asker == reader => {
+                (draw::upper(&result), change, card.text.filter(|_| is_denial))
+            }
+            News::BreakGlass { change } if asker != reader => {
+                (format!("Break-glass by {asker}"), change, None)
+            }
+            News::Update { .. } | News::BreakGlass { .. } => return None,
+        };
+        Some(Need { link, verb, what, cluster, why })
     }
 
     fn incident(verb: &str, incident: &Incident) -> Need {
@@ -119,26 +114,25 @@ impl Need {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        access::guard::Guard,
-        cards::{StepLine, Tone},
-    };
-    use ledger::{RequestId, testing};
+    use crate::cards::Tone;
+    use ledger::testing;
+    use std::collections::BTreeMap;
 
     #[test]
-    fn a_break_glass_request_with_a_run_is_news_for_others() {
-        let mut request = testing::request("checkout", testing::allow());
-        request.ask.break_glass = true;
-        let card = Card {
-            request: Some(RequestId::new()),
-            steps: vec![StepLine { state: "done".into(), text: "restart".into() }],
-            guard: Guard::request(&request),
-            ..Card::titled(Tone::Urgent, draw::title(&request))
+    fn an_update_is_news_for_the_requester_and_break_glass_for_others() {
+        let request = testing::request("checkout", testing::allow());
+        let update = draw::needs_approval(&request, &BTreeMap::new());
+        let break_glass = Card {
+            news: Some(News::BreakGlass { change: "restart".into() }),
+            guard: update.guard.clone(),
+            ..Card::titled(Tone::Urgent, "Restart")
         };
-        let news = |card: Card, reader: &str| Need::of_card(card, String::new(), &Person(reader.into()));
-        assert_eq!(news(card.clone(), "bob").unwrap().verb, "Break-glass by ann");
-        assert_eq!(news(card.clone(), "bob").unwrap().what, request.plan.summary);
-        assert_eq!(news(card.clone(), "ann"), None);
-        assert_eq!(news(Card { steps: Vec::new(), ..card }, "bob"), None);
+        let verb = |card: &Card, reader: &str| {
+            Need::of_card(card.clone(), String::new(), &Person(reader.into())).map(|need| need.verb)
+        };
+        assert_eq!(verb(&update, "ann").as_deref(), Some("Needs approval"));
+        assert_eq!(verb(&update, "bob"), None);
+        assert_eq!(verb(&break_glass, "bob").as_deref(), Some("Break-glass by ann"));
+        assert_eq!(verb(&break_glass, "ann"), None);
     }
 }

@@ -8,7 +8,9 @@ use super::rooms::card_with_room;
 use super::viewer::Viewer;
 use super::{address, zone};
 use crate::app::App;
-use crate::cards::{Button, Card, ListedRequest, draw::state_words, request::with_earlier, visible};
+use crate::cards::{
+    Button, ButtonStyle, Card, ListedRequest, draw::state_words, request::with_earlier, visible,
+};
 use crate::timeline::TimelineSubject;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
@@ -17,6 +19,7 @@ use heal::{incident::Incident, react::incident_of};
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
 use ledger::{
     EntryFilter, IncidentFilter, LedgerError, Person, Request, RequestFilter, RequestId, RequestState,
+    SubjectId,
 };
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -192,7 +195,7 @@ pub(super) async fn draw(
     app: &App,
     viewer: &Viewer,
     id: RequestId,
-    told: Option<&(RequestId, Card)>,
+    told: Option<&(SubjectId, Card)>,
 ) -> Result<Markup, ErrorPage> {
     // Take the time before reading, so that live updates include changes during the read.
     let since = Timestamp::now();
@@ -213,7 +216,7 @@ pub(super) async fn live(
     app: &App,
     viewer: &Viewer,
     id: RequestId,
-    told: Option<&(RequestId, Card)>,
+    told: Option<&(SubjectId, Card)>,
 ) -> Result<Option<Markup>, LedgerError> {
     let now = Timestamp::now();
     let view = app.view_for(&viewer.who(), id, now).await?;
@@ -227,7 +230,7 @@ pub(super) async fn live(
     if let Some(incident) = open_incident(app, viewer, &view.request, now).await? {
         card.fields.insert(0, ("Open incident".into(), incident.alert_names()));
         let link = Some(format!("/incidents/{}", incident.id));
-        card.buttons.push(Button { link, ..Button::new("open", "Show incident", "plain") });
+        card.buttons.push(Button { link, ..Button::new("open", "Show incident", ButtonStyle::Plain) });
     }
     let clicks = Clicks { csrf: viewer.csrf.clone(), room, from: "request" };
     let telemetry = &app.config.telemetry;

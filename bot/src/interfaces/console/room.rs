@@ -22,7 +22,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use jiff::Timestamp;
-use ledger::{Arrival, ChatEvent, Inbound, Notice, Place, RequestId, RoomMessage};
+use ledger::{Arrival, ChatEvent, Inbound, Notice, Place, RequestId, RoomMessage, SubjectId};
 use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -77,7 +77,7 @@ pub(super) async fn page(
 /// Private answers for browsers without JavaScript.
 #[derive(Default)]
 struct Told {
-    notice: Option<(RequestId, Card)>,
+    notice: Option<(SubjectId, Card)>,
     whisper: Option<Card>,
 }
 
@@ -327,7 +327,7 @@ pub(super) async fn click(
 ) -> Result<Response, ErrorPage> {
     let place = place(&app, &viewer, &form.room)?;
     let key = key(&viewer, &form.key)?;
-    let request: RequestId =
+    let subject: SubjectId =
         form.request.parse().map_err(|_| ErrorPage::Bad("The form has an invalid request id.".into()))?;
     let Some(action) = ButtonAction::of(&form.button) else {
         return Err(ErrorPage::Bad("This button does not exist.".into()));
@@ -338,7 +338,7 @@ pub(super) async fn click(
     if [&reason, &typed].into_iter().flatten().any(|text| text.chars().count() > REASON) {
         return Err(ErrorPage::Bad(format!("A reason can have at most {REASON} characters.")));
     }
-    let event = ChatEvent::Click { button: form.button, request, digest: form.digest, reason, typed };
+    let event = ChatEvent::Click { button: form.button, subject, digest: form.digest, reason, typed };
     let inbound = receive(&app, &viewer, &key, &place, &event, Timestamp::now()).await?;
     let private = handle(&app, inbound).await?;
     if wants_json(&headers) {
@@ -346,13 +346,15 @@ pub(super) async fn click(
     }
     let page = if action.is_about_incident() { "incidents" } else { "requests" };
     match (private, form.from.as_str()) {
-        (None, "request" | "incident") => Ok(Redirect::to(&format!("/{page}/{request}")).into_response()),
-        (None, _) => Ok(Redirect::to(&format!("{}#r-{request}", address::room(&form.room))).into_response()),
+        (None, "request" | "incident") => Ok(Redirect::to(&format!("/{page}/{subject}")).into_response()),
+        (None, _) => Ok(Redirect::to(&format!("{}#r-{subject}", address::room(&form.room))).into_response()),
         (Some(card), "request") => {
-            Ok(requests::draw(&app, &viewer, request, Some(&(request, card))).await?.into_response())
+            Ok(requests::draw(&app, &viewer, subject.as_request(), Some(&(subject, card)))
+                .await?
+                .into_response())
         }
         (Some(card), _) => {
-            let told = Told { notice: Some((request, card)), whisper: None };
+            let told = Told { notice: Some((subject, card)), whisper: None };
             Ok(draw_room(&app, &viewer, &form.room, None, told).await?.into_response())
         }
     }

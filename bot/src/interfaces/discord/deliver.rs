@@ -26,7 +26,7 @@ use crate::{
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{CardSubject, Delivery, LedgerError, Place};
+use ledger::{CardSubject, Delivery, LedgerError, Place, SubjectId};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::borrow::Cow;
@@ -221,15 +221,15 @@ impl Discord {
         };
         let has_button = |message: &Value| {
             let wanted = match sending.delivery.subject {
-                CardSubject::Request(wanted) => wanted.0,
-                CardSubject::Incident(wanted) => wanted.0,
+                CardSubject::Request(id) => SubjectId::of_request(id),
+                CardSubject::Incident(id) => SubjectId::of_incident(id),
                 CardSubject::Fixed(_) => return false,
             };
             let rows = message["components"].as_array().into_iter().flatten();
             let mut buttons = rows.flat_map(|row| row["components"].as_array().into_iter().flatten());
             buttons.any(|button| {
                 ButtonToken::decode(button["custom_id"].as_str().unwrap_or_default())
-                    .is_ok_and(|token| token.request.0 == wanted)
+                    .is_ok_and(|token| token.subject == wanted)
             })
         };
         let has_text = |message: &Value| {
@@ -299,7 +299,7 @@ impl Discord {
     async fn explain_in_channel(&self, sending: &Sending<'_>) -> Result<String, Failed> {
         let user = reader(sending.delivery);
         let text = format!(
-            "<@{user}>, I have a private answer for you, but you accept no direct messages from this server. \
+            "<@{user}>, Petrel has a private answer for you, but you accept no direct messages from this server. \
              Use `/petrel` here instead: then only you see the answer."
         );
         let message = json!({ "content": text, "allowed_mentions": { "parse": [] } }).into();
@@ -359,7 +359,7 @@ fn is_gone(failed: &Failed, is_fresh: bool) -> bool {
 /// button that sends the command, so all readers must see what it does.
 fn short_correction(card: &Card) -> Option<Card> {
     let line = card.buttons.iter().find(|button| button.id == "send")?.line.clone()?;
-    let code = Some(Code { language: "text".into(), text: line });
+    let code = Some(Code::plain(line));
     Some(Card { code, footer: None, ..card.clone() })
 }
 

@@ -6,12 +6,12 @@ use super::{
     escape::{code, length, line, markdown, plain, without_code},
 };
 use crate::{
-    cards::{Button, Card, StepLine, Table, Tone, quoted},
+    cards::{Button, ButtonStyle, Card, CodeLanguage, StepLine, StepLineState, Table, Tone, quoted},
     interfaces::button::ButtonPayload,
 };
 use serde_json::{Value, json};
 use serenity::{
-    all::ButtonStyle,
+    all::ButtonStyle as DiscordStyle,
     builder::{CreateActionRow, CreateButton, CreateEmbed, CreateEmbedAuthor, CreateEmbedFooter},
 };
 
@@ -102,7 +102,7 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
     // Show only title and text of a finished card. Its button "Details" shows the rest.
     let is_short = card.is_line();
     let given = if is_short { Vec::new() } else { card.fields_without_log() };
-    let (points, details) = given.split_at(card.points().min(given.len()));
+    let (key_fields, details) = given.split_at(card.key_field_count().min(given.len()));
     let fields = fields(details, &mut cut);
     let mut left = room - FOOTER - length(&title) - author.as_deref().map_or(0, length);
     left -= fields.iter().map(|(name, value)| length(name) + length(value)).sum::<usize>();
@@ -116,7 +116,7 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
     }
     // Put important fields into the embed's description, because Discord shows an embed's fields
     // only below the diff.
-    for (label, value) in points {
+    for (label, value) in key_fields {
         description.add(|left| {
             format!("**{label}**: {}", without_code(value, left.saturating_sub(20).min(FIELD_VALUE)))
         });
@@ -134,9 +134,10 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
         });
     }
     if let Some(block) = card.code.as_ref().filter(|_| !is_short) {
-        let language = if block.language == "diff" { "diff" } else { "" };
+        let is_diff = block.language == CodeLanguage::Diff;
+        let language = if is_diff { "diff" } else { "" };
         // Keep the end of a long log, because it matters most.
-        description.block(language, &block.text, block.language != "diff", &mut cut);
+        description.block(language, &block.text, !is_diff, &mut cut);
     }
 
     let link = card.link.as_deref().map(address);
@@ -224,12 +225,13 @@ fn not_empty(text: String) -> String {
 
 fn steps(steps: &[StepLine], limit: usize, cut: &mut bool) -> String {
     let drawn = |step: &StepLine| {
-        let mark = match step.state.as_str() {
-            "done" => "✅",
-            "working" => "⏳",
-            "failed" => "❌",
-            "waiting" => "▫️",
-            _ => "❓",
+        let mark = match step.state {
+            StepLineState::Done => "✅",
+            StepLineState::Working => "⏳",
+            StepLineState::Failed => "❌",
+            StepLineState::Waiting => "▫️",
+            StepLineState::NotRun => "➖",
+            StepLineState::Unknown => "❓",
         };
         format!("{mark} {}", line(&step.text, 200))
     };
@@ -249,7 +251,7 @@ fn steps(steps: &[StepLine], limit: usize, cut: &mut bool) -> String {
 /// Lists the links of a table's rows, because Discord shows no links in code blocks.
 fn links(table: &Table, address: &dyn Fn(&str) -> String, limit: usize, cut: &mut bool) -> String {
     let mut line = String::new();
-    for link in table.ways().map(|(says, path)| format!("[{says}]({})", address(path))) {
+    for link in table.row_links().map(|(says, path)| format!("[{says}]({})", address(path))) {
         if length(&line) + length(&link) + 3 > limit {
             *cut = true;
             break;
@@ -272,10 +274,10 @@ fn button(card: &Card, button: &Button, address: &dyn Fn(&str) -> String) -> Opt
         let address = address(path);
         return (address.len() <= URL).then(|| CreateButton::new_link(address).label(label));
     }
-    let style = match button.style.as_str() {
-        "primary" => ButtonStyle::Success,
-        "danger" => ButtonStyle::Danger,
-        _ => ButtonStyle::Secondary,
+    let style = match button.style {
+        ButtonStyle::Primary => DiscordStyle::Success,
+        ButtonStyle::Danger => DiscordStyle::Danger,
+        ButtonStyle::Plain => DiscordStyle::Secondary,
     };
     let clicked = ButtonPayload::encoded(card, button, CUSTOM_ID)?;
     Some(CreateButton::new(clicked).style(style).label(label))

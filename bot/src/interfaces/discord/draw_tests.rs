@@ -1,7 +1,7 @@
 use super::*;
 use crate::cards::{ClusterBadge, Code};
 use insta::assert_snapshot;
-use ledger::RequestId;
+use ledger::SubjectId;
 use proptest::prelude::*;
 
 fn drawn(card: &Card) -> String {
@@ -19,15 +19,15 @@ fn awaiting() -> Card {
             ("Requested by".into(), "ann (discord:100:1)".into()),
             ("Expires".into(), "2026-11-21 09:05:01 UTC".into()),
         ],
-        code: Some(Code { language: "diff".into(), text: "-  replicas: 4\n+  replicas: 6".into() }),
+        code: Some(Code::diff("-  replicas: 4\n+  replicas: 6".into())),
         buttons: vec![
-            Button::new("approve", "Approve", "primary"),
-            Button::new("deny", "Deny", "danger"),
-            Button::new("details", "Details", "plain"),
+            Button::new("approve", "Approve", ButtonStyle::Primary),
+            Button::new("deny", "Deny", ButtonStyle::Danger),
+            Button::new("details", "Details", ButtonStyle::Plain),
         ],
         footer: Some("eeeeffff · asked 2026-11-21 08:35:01 UTC".into()),
         link: Some("/requests/01999999-aaaa-7bbb-8ccc-ddddeeeeffff".into()),
-        request: Some("01999999-aaaa-7bbb-8ccc-ddddeeeeffff".parse().unwrap()),
+        subject: Some("01999999-aaaa-7bbb-8ccc-ddddeeeeffff".parse().unwrap()),
         digest: Some("07".repeat(32)),
         ..Card::titled(Tone::Waiting, "scale Deployment checkout to 6")
     }
@@ -40,7 +40,10 @@ fn a_request_that_waits_for_approval() {
 
 #[test]
 fn the_incident_below_a_request_has_its_own_buttons() {
-    let page = Button { link: Some("/clusters/prod-eu".into()), ..Button::new("open", "Show node", "plain") };
+    let page = Button {
+        link: Some("/clusters/prod-eu".into()),
+        ..Button::new("open", "Show node", ButtonStyle::Plain)
+    };
     let incident = Card { buttons: vec![page], ..Card::titled(Tone::Bad, "Sick at Node n1") };
     let both = Card { incident: Some(Box::new(incident)), ..awaiting() };
     let message = message(&both, &|path| format!("https://petrel.example{path}"));
@@ -52,7 +55,7 @@ fn the_incident_below_a_request_has_its_own_buttons() {
 #[test]
 fn a_table_and_steps() {
     let rows = vec![vec!["checkout".into(), "4/4".into()], vec!["cart".into(), "10/12".into()]];
-    let step = |state: &str, text: &str| StepLine { state: state.into(), text: text.into() };
+    let step = |state, text: &str| StepLine { state, text: text.into() };
     let card = Card {
         table: Some(Table {
             header: vec!["name".into(), "ready".into()],
@@ -60,9 +63,9 @@ fn a_table_and_steps() {
             links: vec!["/requests/1".into(), "/requests/2".into()],
         }),
         steps: vec![
-            step("done", "change Deployment checkout"),
-            step("working", "verify: rollout complete"),
-            step("waiting", "x"),
+            step(StepLineState::Done, "change Deployment checkout"),
+            step(StepLineState::Working, "verify: rollout complete"),
+            step(StepLineState::Waiting, "x"),
         ],
         ..Card::titled(Tone::Neutral, "Deployments in shop")
     };
@@ -90,9 +93,9 @@ fn hostile_texts_are_not_markup() {
             text: Some(text.clone()),
             fields: vec![(text.clone(), text.clone())],
             table: Some(Table { header: vec![text.clone()], rows: vec![vec![text.clone()]], links: vec![] }),
-            code: Some(Code { language: "x\n@everyone".into(), text: text.clone() }),
-            steps: vec![StepLine { state: "done".into(), text: text.clone() }],
-            buttons: vec![Button::new("approve", &text, "primary")],
+            code: Some(Code::plain(text.clone())),
+            steps: vec![StepLine { state: StepLineState::Done, text: text.clone() }],
+            buttons: vec![Button::new("approve", &text, ButtonStyle::Primary)],
             footer: Some(text.clone()),
             ..Card { title: text.clone(), ..awaiting() }
         };
@@ -118,15 +121,15 @@ prop_compose! {
         steps in prop::collection::vec(text(), 0..40), labels in prop::collection::vec(text(), 0..40), footer in prop::option::of(text()), has_link: bool,
     ) -> Card {
         // Discord rejects messages with duplicate custom ids.
-        let buttons = labels.iter().enumerate().map(|(index, label)| Button::new(&format!("b{index}"), label, "plain")).collect();
+        let buttons = labels.iter().enumerate().map(|(index, label)| Button::new(&format!("b{index}"), label, ButtonStyle::Plain)).collect();
         Card {
             status, text: body, fields, footer, buttons,
             cluster: cluster.map(|name| ClusterBadge { name, production: true }),
-            code: code.map(|text| Code { language: "diff".into(), text }),
+            code: code.map(Code::diff),
             table: Some(Table { header: vec!["a".into(), "b".into()], rows, links: vec![] }),
-            steps: steps.into_iter().map(|text| StepLine { state: "working".into(), text }).collect(),
+            steps: steps.into_iter().map(|text| StepLine { state: StepLineState::Working, text }).collect(),
             link: has_link.then(|| "/requests/1".into()),
-            request: Some(RequestId::new()),
+            subject: Some(SubjectId::new()),
             digest: Some("07".repeat(32)),
             ..Card::titled(Tone::Urgent, title)
         }

@@ -2,7 +2,7 @@
 //! types: <https://docs.discord.com/developers/interactions/receiving-and-responding>.
 
 use super::{draw, escape::plain};
-use crate::cards::{Card, Tone};
+use crate::cards::{ButtonAction, Card, Tone};
 use crate::interfaces::button::ButtonPayload;
 use serde_json::{Value, json};
 use serenity::all::{InputTextStyle, MessageFlags};
@@ -117,13 +117,13 @@ pub fn modal(action: &ButtonPayload) -> Option<Value> {
     }
     let title = match action {
         // Always open a modal for "cancel", so that a wrong click does not withdraw a request.
-        ButtonPayload::Decide(token) if token.button == "cancel" => {
+        ButtonPayload::Decide(token) if token.button == ButtonAction::Cancel.id() => {
             let label = "Reason (optional; everybody can read it)";
             let input = CreateInputText::new(InputTextStyle::Short, label, REASON);
             inputs.push(input.max_length(500).required(false));
-            format!("Withdraw or stop request {}", token.request.short())
+            format!("Withdraw or stop request {}", token.subject.short())
         }
-        ButtonPayload::Decide(token) => format!("{} request {}", action.verb(), token.request.short()),
+        ButtonPayload::Decide(token) => format!("{} request {}", action.verb(), token.subject.short()),
         ButtonPayload::Send { .. } => action.verb(),
     };
     if inputs.is_empty() {
@@ -144,7 +144,7 @@ pub fn hint(title: &str, text: &str) -> Card {
 mod tests {
     use super::*;
     use crate::cards::ButtonToken;
-    use ledger::{Digest, RequestId};
+    use ledger::{Digest, SubjectId};
 
     #[test]
     fn a_reply_target_survives_storage() {
@@ -170,8 +170,8 @@ mod tests {
     #[test]
     fn buttons_that_need_text_open_a_modal_within_discords_limits() {
         let button = |wants_reason, wants_typed| {
-            let (button, request, digest) = ("deny".into(), RequestId::new(), Digest([1; 32]));
-            ButtonPayload::Decide(ButtonToken { button, request, digest, wants_reason, wants_typed })
+            let (button, subject, digest) = ("deny".into(), SubjectId::new(), Digest([1; 32]));
+            ButtonPayload::Decide(ButtonToken { button, subject, digest, wants_reason, wants_typed })
         };
         assert_eq!(modal(&button(false, false)), None);
         let modal = modal(&button(true, true)).unwrap();

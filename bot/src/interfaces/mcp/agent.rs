@@ -247,7 +247,9 @@ impl Agent {
         let guard = Access::describe(&ask.target).into();
         match self.app.gate.submit(ask, origin, now).await? {
             Submitted::Request { request, .. } => match request.decision {
-                Decision::Refuse { reason, .. } => Err(Refusal::from_decision(reason).into()),
+                Decision::Refuse { reason, demands, .. } => {
+                    Err(Refusal::from_decision(reason, demands).into())
+                }
                 Decision::Allow { .. } | Decision::Needs { .. } => Ok(request.id),
             },
             Submitted::NotFound(why) | Submitted::NoPlan(why) | Submitted::NoChange(why) => {

@@ -152,7 +152,7 @@ fn team(team: Option<Id>, user: &User) -> Result<String, InvalidPayload> {
 mod tests {
     use super::*;
     use crate::cards::ButtonToken;
-    use ledger::{Arrival, ChatEvent, Digest, RequestId};
+    use ledger::{Arrival, ChatEvent, Digest, SubjectId};
     use serde_json::json;
 
     fn arrival(received: Result<Received, InvalidPayload>) -> Arrival {
@@ -163,8 +163,8 @@ mod tests {
     }
 
     fn button(wants_reason: bool, wants_typed: bool) -> ButtonToken {
-        let (request, digest) = (RequestId::new(), Digest([7; 32]));
-        ButtonToken { button: "approve".into(), request, digest, wants_reason, wants_typed }
+        let (subject, digest) = (SubjectId::new(), Digest([7; 32]));
+        ButtonToken { button: "approve".into(), subject, digest, wants_reason, wants_typed }
     }
 
     fn click_on(button: &ButtonToken) -> Value {
@@ -183,7 +183,7 @@ mod tests {
             ("slack:click:1.2.a", "slack:T2:U2", "slack:T2:C1")
         );
         assert!(
-            matches!(&received.event, ChatEvent::Click { button, request, typed: None, .. } if button == "approve" && *request == plain.request)
+            matches!(&received.event, ChatEvent::Click { button, subject, typed: None, .. } if button == "approve" && *subject == plain.subject)
         );
         assert!(received.reply_to.unwrap().contains("https://hooks.example/1"));
 

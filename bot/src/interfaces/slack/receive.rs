@@ -120,10 +120,10 @@ impl Receiver {
     /// is slow, the vote checks the name later. People who may not read the request get no error
     /// text, so that they cannot guess the name.
     async fn wrong_cluster(&self, arrival: &Arrival) -> Option<String> {
-        let ChatEvent::Click { request, typed: Some(typed), .. } = &arrival.event else { return None };
+        let ChatEvent::Click { subject, typed: Some(typed), .. } = &arrival.event else { return None };
         let view = async {
             let who = self.app.gate.who(&arrival.actor).await.ok()??;
-            self.app.view_for(&who, *request, Timestamp::now()).await.ok()?
+            self.app.view_for(&who, subject.as_request(), Timestamp::now()).await.ok()?
         };
         let cluster = tokio::time::timeout(CHECK_WITHIN, view).await.ok()??.request.plan.target.cluster;
         (*typed != cluster).then(|| "This is not the cluster's name. Type it as the card shows it.".into())
@@ -200,7 +200,7 @@ async fn open_form(api: Arc<Api>, form: ConfirmationForm) {
     tracing::warn!("{}", failure.explain("could not open a form"));
     let typed = match &form.action {
         ButtonPayload::Decide(token) if token.wants_reason => {
-            Some(format!("{} {}", token.button, token.request))
+            Some(format!("{} {}", token.button, token.subject))
         }
         ButtonPayload::Decide(_) => None,
         ButtonPayload::Send { line, .. } => Some(line.clone()),

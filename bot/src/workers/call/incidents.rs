@@ -103,12 +103,12 @@ async fn needs_page(
             why.map_or("a rule escalated the incident".into(), |why| format!("no automatic fix: {why}"));
         return Ok(Some((why, SignedDuration::ZERO)));
     }
-    let is_at_work = match handling.execution.as_ref().map(|execution| &execution.task) {
+    let is_running = match handling.execution.as_ref().map(|execution| &execution.task) {
         Some(Task::Ask { request }) => app.ledger.view(*request).await?.is_none_or(|view| !is_stuck(&view)),
         Some(_) => true,
         None => false,
     };
-    if is_at_work || u8::from(incident.severity) < CRITICAL {
+    if is_running || u8::from(incident.severity) < CRITICAL {
         return Ok(None);
     }
     let patience = SignedDuration::try_from(app.config.call.incidents_after).unwrap_or(SignedDuration::MAX);

@@ -40,25 +40,7 @@ pub(super) fn check(problems: &mut Problems, condition: &Condition, within: Opti
                         .help("write `(?:…)` for the other groups"),
                 );
             }
-            match &value.value {
-                Value::Number(_) if operator.value.is_pattern() => problems.push(
-                    Problem::error(
-                        value.span,
-                        format!("`{}` takes a regular expression", operator.value.word()),
-                    )
-                    .help("put it into quotes"),
-                ),
-                Value::Number(_) => {}
-                Value::Text(_) if operator.value.is_order() => problems.push(
-                    Problem::error(operator.span, format!("`{}` compares numbers", operator.value.word()))
-                        .help("write the number without quotes"),
-                ),
-                Value::Text(text) => {
-                    if operator.value.is_pattern() {
-                        regex(problems, value.span, text);
-                    }
-                }
-            }
+            comparison(problems, operator, value);
         }
         Condition::Log { pattern: lines, within, operator, count } => {
             regex(problems, lines.span, &lines.value);
@@ -90,6 +72,26 @@ pub(super) fn check(problems: &mut Problems, condition: &Condition, within: Opti
                     Problem::error(value.span, format!("a condition is never \"{}\"", shown(&value.value)))
                         .help(help),
                 );
+            }
+        }
+    }
+}
+
+/// Checks that the operator fits the type of the value.
+fn comparison(problems: &mut Problems, operator: &At<Operator>, value: &At<Value>) {
+    match &value.value {
+        Value::Number(_) if operator.value.is_pattern() => problems.push(
+            Problem::error(value.span, format!("`{}` takes a regular expression", operator.value.word()))
+                .help("put it into quotes"),
+        ),
+        Value::Number(_) => {}
+        Value::Text(_) if operator.value.is_order() => problems.push(
+            Problem::error(operator.span, format!("`{}` compares numbers", operator.value.word()))
+                .help("write the number without quotes"),
+        ),
+        Value::Text(text) => {
+            if operator.value.is_pattern() {
+                regex(problems, value.span, text);
             }
         }
     }

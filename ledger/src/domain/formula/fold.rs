@@ -11,7 +11,8 @@ use std::collections::BTreeSet;
 struct Bindings<'a> {
     names: &'a dyn Fn(&str) -> Option<Meaning>,
     live: &'a LiveValues,
-    /// Whether to fail if a read has no value. Otherwise the read stays in the formula.
+    /// Whether `live` must contain every external value ("read") that the formula needs. If true, a
+    /// missing value is an error. If false, the formula keeps the read for later.
     is_complete: bool,
 }
 
@@ -112,28 +113,27 @@ impl Formula {
                     (a, b) => Formula::Operation(Box::new(a), *operation, Box::new(b)),
                 }
             }
-            Formula::Call(name, arguments) => match (name.as_str(), arguments.as_slice()) {
-                ("now", [Formula::Name(name)]) => {
-                    match (known.names)(name).and_then(|meaning| meaning.object) {
-                        Some(object) => Formula::Read(Read::Object(ObjectRef { uid: None, ..object })),
-                        None => return Err(format!("now({name}): {name} is not an object")),
-                    }
-                }
-                ("get", [address]) => match address.reduce(known)? {
-                    Formula::Value(Value::String(address)) => {
-                        Formula::Read(Read::Get(address)).reduce(known)?
-                    }
-                    later => Formula::Call(name.clone(), vec![later]),
-                },
-                _ => {
-                    let items =
-                        arguments.iter().map(|item| item.reduce(known)).collect::<Result<Vec<_>, _>>()?;
-                    match values(&items) {
-                        Some(values) => Formula::Value(call(name, arguments, &values)?),
-                        None => Formula::Call(name.clone(), items),
-                    }
-                }
+            Formula::Call(name, arguments) => Formula::reduce_call(name, arguments, known)?,
+        })
+    }
+
+    fn reduce_call(name: &str, arguments: &[Formula], known: Bindings<'_>) -> Result<Formula, String> {
+        Ok(match (name, arguments) {
+            ("now", [Formula::Name(name)]) => match (known.names)(name).and_then(|meaning| meaning.object) {
+                Some(object) => Formula::Read(Read::Object(ObjectRef { uid: None, ..object })),
+                None => return Err(format!("now({name}): {name} is not an object")),
             },
+            ("get", [address]) => match address.reduce(known)? {
+                Formula::Value(Value::String(address)) => Formula::Read(Read::Get(address)).reduce(known)?,
+                later => Formula::Call(name.to_string(), vec![later]),
+            },
+            _ => {
+                let items = arguments.iter().map(|item| item.reduce(known)).collect::<Result<Vec<_>, _>>()?;
+                match values(&items) {
+                    Some(values) => Formula::Value(call(name, arguments, &values)?),
+                    None => Formula::Call(name.to_string(), items),
+                }
+            }
         })
     }
 }

@@ -153,11 +153,11 @@ impl Incident {
     /// alert belongs to another incident, or if this incident has ended.
     pub fn apply_change(self, alert: &Alert, change: Change, now: Timestamp) -> Option<Incident> {
         let is_own = self.end.is_none() && alert.incident == Some(self.id);
-        is_own.then(|| self.apply_event(alert, change, now))
+        is_own.then(|| self.record_change(alert, change, now))
     }
 
     /// Applies a change of one alert. The incident ends when no alert is active any more.
-    fn apply_event(mut self, alert: &Alert, change: Change, now: Timestamp) -> Incident {
+    fn record_change(mut self, alert: &Alert, change: Change, now: Timestamp) -> Incident {
         self.severity = self.severity.max(alert.severity);
         match change {
             Change::Began => {
@@ -303,7 +303,7 @@ pub fn assign_to_incident(
         (Change::Stale, _) => (alert, None),
         (Change::Began, open) => {
             let incident = open.unwrap_or_else(|| Incident::open(fresh, group, ended, alert.since, now));
-            let incident = incident.apply_event(&alert, change, now);
+            let incident = incident.record_change(&alert, change, now);
             (Alert { incident: Some(incident.id), ..alert }, Some(incident))
         }
         (_, open) => {

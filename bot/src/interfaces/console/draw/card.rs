@@ -6,13 +6,14 @@ use super::{
     prose::{prose, without_code},
 };
 use crate::cards::{
-    Button, ButtonAction, Card, GuardedField, StepLine, Table, draw::time_at, quoted, visible,
+    Button, ButtonAction, ButtonStyle, Card, CodeLanguage, GuardedField, STARTS, StepLine, StepLineState,
+    Table, WARNING, draw::time_at, quoted, visible,
 };
-use ledger::RequestId;
+use ledger::SubjectId;
 use maud::{Markup, html};
 use uuid::Uuid;
 
-/// Values that the form of each button sends, besides the card's request and digest.
+/// Values that the form of each button sends, besides the card's subject and digest.
 #[derive(Clone, Debug)]
 pub struct Clicks {
     /// A token against cross-site request forgery.
@@ -25,14 +26,14 @@ pub struct Clicks {
 }
 
 /// Draws a card. `told` is Petrel's answer to the reader's last click, which appears only on the
-/// card of that request.
-pub fn card(card: &Card, clicks: &Clicks, told: Option<&(RequestId, Card)>) -> Markup {
+/// card with that subject.
+pub fn card(card: &Card, clicks: &Clicks, told: Option<&(SubjectId, Card)>) -> Markup {
     let only_title = card.link.as_deref().filter(|link| card.is_line() && !card.finished && local(link));
     if let Some(link) = only_title {
         let title = html! { a href=(link) { (visible::line(&quoted(&card.title))) } };
         return article(card, html! { header.short { h2 { (title) } (cluster(card)) } });
     }
-    let notice = told.filter(|(request, _)| Some(*request) == card.request).map(|(_, notice)| notice);
+    let notice = told.filter(|(id, _)| Some(*id) == card.subject).map(|(_, notice)| notice);
     let is_folded = card.finished && clicks.from == "room" && notice.is_none();
     // In a room, collapse the details of unfinished requests and incidents. A status identifies
     // their cards, because other cards have none.
@@ -47,7 +48,7 @@ pub fn card(card: &Card, clicks: &Clicks, told: Option<&(RequestId, Card)>) -> M
                 (rest(card, clicks, notice, is_short))
             }
             @if let Some(incident) = &card.incident {
-                @let notice = told.filter(|(id, _)| Some(*id) == incident.request).map(|(_, notice)| notice);
+                @let notice = told.filter(|(id, _)| Some(*id) == incident.subject).map(|(_, notice)| notice);
                 @let is_open = clicks.from != "room" || notice.is_some();
                 (article(incident, html! {
                     details data-keep="incident" open[is_open] {
@@ -64,13 +65,13 @@ pub fn card(card: &Card, clicks: &Clicks, told: Option<&(RequestId, Card)>) -> M
 
 fn article(card: &Card, content: Markup) -> Markup {
     // Highlight cards that can change a production cluster. Answers to queries get only the badge.
-    let production = card.request.is_some()
+    let production = card.subject.is_some()
         && !card.finished
         && card.cluster.as_ref().is_some_and(|cluster| cluster.production);
-    let id = card.request.map(|request| format!("r-{request}"));
+    let id = card.subject.map(|id| format!("r-{id}"));
     html! {
         article class={ "card tone-" (tone(card.tone)) @if production { " on-production" } }
-            id=[id] data-request=[card.request] data-tone=(tone(card.tone)) { (content) }
+            id=[id] data-request=[card.subject] data-tone=(tone(card.tone)) { (content) }
     }
 }
 
@@ -96,12 +97,12 @@ const FACTS: usize = 4;
 
 /// Draws everything below the header. `is_short` folds the part below the buttons.
 fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> Markup {
-    let has_details = card.buttons.iter().any(|button| button.id == "details");
+    let has_details = card.buttons.iter().any(|button| button.is(ButtonAction::Details));
     let is_own_page = matches!(clicks.from, "request" | "incident");
     let link = card.link.as_deref().filter(|link| local(link) && !has_details && !is_own_page);
     let all = card.fields_without_log();
     let shown = match card.picture {
-        _ if is_short => card.points(),
+        _ if is_short => card.key_field_count(),
         Some(_) if card.status.is_none() => FACTS.min(all.len()),
         _ => all.len(),
     };
@@ -117,7 +118,7 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
     let footer = card.footer.as_deref().filter(|_| clicks.from != "incident");
     // Put the buttons above a diff, because it can be long.
     let (above, below) = match &card.code {
-        Some(block) if block.language == "diff" => (None, Some(block)),
+        Some(block) if block.language == CodeLanguage::Diff => (None, Some(block)),
         block => (block.as_ref(), None),
     };
     html! {
@@ -125,14 +126,14 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
         (fields(&first))
         @if !is_short { (evidence(card)) }
         @if let Some(field) = card.log_field() { (fields(std::slice::from_ref(field))) }
-        @if let Some(block) = above { (code(&block.language, &block.text)) }
+        @if let Some(block) = above { (code(block.language, &block.text)) }
         @if !card.steps.is_empty() { (steps(&card.steps)) }
         @if !card.buttons.is_empty() {
             div.buttons role="group" aria-label={ "actions for: " (visible::line(&card.title)) } {
                 @for b in &card.buttons { (button(b, card, clicks, notice)) }
             }
         }
-        @if card.request.is_some() {
+        @if card.subject.is_some() {
             div.notices data-notices role="status" { @if let Some(notice) = notice { (self::notice(notice)) } }
         }
         @if !more.is_empty() || is_short && below.is_some() {
@@ -141,10 +142,10 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
                 div.rest {
                     (fields(more))
                     @if is_short { (evidence(card)) }
-                    @if let Some(diff) = below { (block(&diff.language, &diff.text)) }
+                    @if let Some(diff) = below { (block(diff.language, &diff.text)) }
                 }
             }
-        } @else if let Some(block) = below { (code(&block.language, &block.text)) }
+        } @else if let Some(block) = below { (code(block.language, &block.text)) }
         @if footer.is_some() || link.is_some() {
             footer {
                 @if let Some(text) = footer { span { (prose(text)) } }
@@ -187,7 +188,7 @@ pub fn notice(card: &Card) -> Markup {
         div class={ "notice tone-" (tone(card.tone)) } data-notice {
             p { strong { (without_code(&quoted(&card.title))) } " " span.only { "Only visible to you" } }
             (facts(card))
-            @if let Some(block) = &card.code { (code(&block.language, &block.text)) }
+            @if let Some(block) = &card.code { (code(block.language, &block.text)) }
             @if !card.steps.is_empty() { (steps(&card.steps)) }
         }
     }
@@ -204,14 +205,14 @@ fn sentences(card: &Card) -> Markup {
 
 /// Labels of fields with a planned time. The browser shows these times with their time zone,
 /// because `--at` uses the policy's zone, which may differ from the reader's.
-const PLANNED: [&str; 2] = ["Starts", "From"];
+const PLANNED: [&str; 2] = [STARTS, "From"];
 
 fn fields(fields: &[(String, String)]) -> Markup {
     html! {
         @if !fields.is_empty() {
             dl {
                 @for (label, value) in fields {
-                    div.warning[label == "Warning"] {
+                    div.warning[label == WARNING] {
                         dt { (visible::line(label)) }
                         dd data-planned[PLANNED.contains(&label.as_str())] { (lines(value)) }
                     }
@@ -275,25 +276,33 @@ fn steps(steps: &[StepLine]) -> Markup {
     html! {
         ol.steps aria-label="steps" {
             @for step in steps {
-                // The state becomes a CSS class, so accept only known states.
-                @let state = match step.state.as_str() {
-                    known @ ("waiting" | "working" | "done" | "failed" | "unknown") => known,
-                    _ => "unknown",
-                };
+                @let state = state_name(step.state);
                 li class=(state) data-state=(state) {
-                    (icon::step(state)) span.hush { (state) ": " } span { (without_code(&step.text)) }
+                    (icon::step(step.state)) span.hush { (state.replace('-', " ")) ": " } span { (without_code(&step.text)) }
                 }
             }
         }
     }
 }
 
+/// Returns the CSS class of a step, which is also its text for screen readers.
+fn state_name(state: StepLineState) -> &'static str {
+    match state {
+        StepLineState::Waiting => "waiting",
+        StepLineState::Working => "working",
+        StepLineState::Done => "done",
+        StepLineState::Failed => "failed",
+        StepLineState::NotRun => "not-run",
+        StepLineState::Unknown => "unknown",
+    }
+}
+
 /// Returns the CSS class of a button.
 fn style(button: &Button) -> &'static str {
-    match button.style.as_str() {
-        "primary" => "primary",
-        "danger" => "danger",
-        _ => "plain",
+    match button.style {
+        ButtonStyle::Primary => "primary",
+        ButtonStyle::Danger => "danger",
+        ButtonStyle::Plain => "plain",
     }
 }
 
@@ -302,31 +311,32 @@ fn style(button: &Button) -> &'static str {
 fn button(button: &Button, card: &Card, clicks: &Clicks, notice: Option<&Card>) -> Markup {
     let style = style(button);
     if let Some(line) = &button.line {
-        return command(button, line, clicks, clicks.from != "room" && card.request.is_some());
+        return command(button, line, clicks, clicks.from != "room" && card.subject.is_some());
     }
     let here = format!("/{}s/", clicks.from);
-    if button.id == "details" && card.link.as_ref().is_some_and(|link| link.starts_with(&here)) {
+    if button.is(ButtonAction::Details) && card.link.as_ref().is_some_and(|link| link.starts_with(&here)) {
         return html! {};
     }
-    let link = button.link.as_ref().or(card.link.as_ref().filter(|_| button.id == "details"));
+    let link = button.link.as_ref().or(card.link.as_ref().filter(|_| button.is(ButtonAction::Details)));
     if let Some(link) = link.filter(|link| local(link)) {
         return html! { a.button.plain href=(link) { (visible::line(&button.label)) } };
     }
-    let (Some(request), Some(digest)) = (card.request, card.digest.as_deref()) else { return html! {} };
+    let (Some(subject), Some(digest)) = (card.subject, card.digest.as_deref()) else { return html! {} };
     if ButtonAction::of(&button.id).is_none() {
         return html! {};
     }
     let asks = button.wants_reason || button.wants_typed.is_some();
-    let confirms = button.id == "cancel";
-    let hint =
-        (button.id == "take").then_some("Stops automatic fixes until somebody hands the incident back");
+    let confirms = button.is(ButtonAction::Cancel);
+    let hint = button
+        .is(ButtonAction::TakeOver)
+        .then_some("Stops automatic fixes until somebody hands the incident back");
     let form = html! {
         form.click method="post" action="/click" autocomplete="off" data-button=(button.id) {
             input type="hidden" name="csrf" value=(clicks.csrf);
             input type="hidden" name="key" value=(Uuid::new_v4().simple());
             input type="hidden" name="room" value=(clicks.room);
             input type="hidden" name="from" value=(clicks.from);
-            input type="hidden" name="request" value=(request);
+            input type="hidden" name="request" value=(subject);
             input type="hidden" name="digest" value=(digest);
             @if let Some(wanted) = &button.wants_typed {
                 label {
@@ -369,7 +379,7 @@ mod tests {
             text: Some("`help` lists all commands.".into()),
             fields: vec![(hostile(), hostile())],
             table: Table::new(&["message"], [vec![hostile()]], []),
-            steps: vec![StepLine { state: "done".into(), text: hostile() }],
+            steps: vec![StepLine { state: StepLineState::Done, text: hostile() }],
             ..Card::titled(Tone::Neutral, hostile())
         };
         let clicks = Clicks { csrf: String::new(), room: String::new(), from: "room" };
@@ -384,7 +394,7 @@ mod tests {
         let incident = Card {
             fields: ["Log of", "Error budget"].map(|label| (label.to_string(), "x".to_string())).to_vec(),
             picture: Some(Picture { id: ledger::PictureId::new(), alt: String::new() }),
-            code: Some(Code { language: "text".into(), text: "a line".into() }),
+            code: Some(Code::plain("a line".into())),
             status: Some("Open".into()),
             ..Card::titled(Tone::Bad, "Sick")
         };

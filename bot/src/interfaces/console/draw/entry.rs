@@ -14,6 +14,7 @@ pub fn sentence(entry: &Entry, title: Option<&str>) -> Option<String> {
         "request.cancelled" => format!("{who} cancelled {request}."),
         "request.expired" => format!("Petrel marked {request} as expired."),
         "request.replanned" => format!("Petrel made a new plan for {request}."),
+        "request.forged" => format!("Petrel ended {request}, because its stored data is not authentic."),
         "vote.approved" => format!("{who} approved {request}."),
         "vote.denied" => format!("{who} denied {request}."),
         "vote.refused" => format!("Petrel refused a vote by {who} on {request}."),
@@ -22,6 +23,8 @@ pub fn sentence(entry: &Entry, title: Option<&str>) -> Option<String> {
         "ask.rejected" => format!("Petrel rejected a command by {who}."),
         "run.claimed" => format!("Petrel began or continued to work on {request}."),
         "run.postponed" => format!("Petrel postponed {request}."),
+        "run.resumed" => format!("Petrel resumed {request}."),
+        "run.released" => format!("Petrel left {request} for another worker to continue."),
         "run.waiting" => format!("The run of {request} began to wait."),
         "run.paused" => format!("Petrel paused {request} for a break-glass request."),
         "run.answered" => format!("{who} answered “{}” about {request}.", entry.body["choice"].as_str()?),
@@ -39,8 +42,10 @@ pub fn sentence(entry: &Entry, title: Option<&str>) -> Option<String> {
         "incident.ended" => "An incident ended.".into(),
         "incident.escalated" => "Petrel escalated an incident.".into(),
         "incident.paged" => "Petrel paged someone about an incident.".into(),
+        "incident.proposed" => "A healing rule began to act on an incident.".into(),
         "incident.helped" => "A fix helped with an incident.".into(),
         "incident.not_helped" => "A fix did not help with an incident.".into(),
+        "incident.not_done" => "A fix for an incident did not run, or stopped early.".into(),
         "incident.taken" => format!("{who} took over an incident."),
         "incident.given_back" => format!("{who} handed back an incident."),
         "incident.silenced" => format!("{who} set a silence."),
@@ -49,6 +54,12 @@ pub fn sentence(entry: &Entry, title: Option<&str>) -> Option<String> {
         "rule.unblocked" => format!("{who} unblocked a healing rule."),
         "storm.began" => "An alert storm began.".into(),
         "storm.ended" => "An alert storm ended.".into(),
+        "maintenance.announced" => format!("{who} announced maintenance."),
+        "maintenance.ended" => format!("{who} ended maintenance."),
+        "policy.explained" => format!("{who} tested a command against the policy."),
+        "script.refused" => format!("Petrel refused a script by {who}."),
+        "people.linked" => format!("{who} linked an identity."),
+        "people.refused" => "Petrel refused to link an identity.".into(),
         "drift.accepted" => format!("{who} accepted the drift of an object."),
         "finding.accepted" => format!("{who} accepted a finding of an inspection."),
         "sign_in.accepted" => format!("{who} signed in."),
@@ -97,6 +108,11 @@ mod tests {
         assert_eq!(sentence(&step, None).unwrap(), "Step 1 of the request failed.");
         let sign_in = entry("sign_in.accepted", "console:ann", json!(1));
         assert_eq!(sentence(&sign_in, None).unwrap(), "ann signed in.");
+        let not_done = entry("incident.not_done", "alert:DiskFull", Value::Null);
+        assert_eq!(
+            sentence(&not_done, None).unwrap(),
+            "A fix for an incident did not run, or stopped early."
+        );
         assert_eq!(sentence(&entry("checkpoint.key", "petrel", Value::Null), None), None);
     }
 }

@@ -1,5 +1,6 @@
 //! Icons as inline SVG, so that they have the colour of the surrounding text.
 
+use crate::cards::StepLineState;
 use maud::{Markup, html};
 
 pub fn petrel() -> Markup {
@@ -11,13 +12,16 @@ pub fn petrel() -> Markup {
     }
 }
 
-pub fn step(state: &str) -> Markup {
+pub fn step(state: StepLineState) -> Markup {
     let path = match state {
-        "done" => "M3.500 8.500l3 3 6-7",
-        "failed" => "M4 4l8 8M12 4l-8 8",
-        "unknown" => "M5.500 6a2.500 2.500 0 1 1 3.700 2.200C8.300 8.700 8 9.200 8 10M8 12.600v.1",
-        "working" => "M8 2.500a5.500 5.500 0 1 1-5.500 5.500",
-        _ => "M8 8v.1",
+        StepLineState::Done => "M3.500 8.500l3 3 6-7",
+        StepLineState::Failed => "M4 4l8 8M12 4l-8 8",
+        StepLineState::Unknown => {
+            "M5.500 6a2.500 2.500 0 1 1 3.700 2.200C8.300 8.700 8 9.200 8 10M8 12.600v.1"
+        }
+        StepLineState::Working => "M8 2.500a5.500 5.500 0 1 1-5.500 5.500",
+        StepLineState::Waiting => "M8 8v.1",
+        StepLineState::NotRun => "M4.500 8h7",
     };
     html! {
         svg viewBox="0 0 16 16" aria-hidden="true" focusable="false" { path d=(path) {} }

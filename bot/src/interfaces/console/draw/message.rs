@@ -6,7 +6,7 @@ use super::{
     parts::time,
 };
 use crate::cards::{Card, draw::identity, visible};
-use ledger::{Actor, RequestId, RoomMessage};
+use ledger::{Actor, RoomMessage, SubjectId};
 use maud::{Markup, html};
 
 /// The person who reads the room.
@@ -15,7 +15,7 @@ pub struct RoomReader<'a> {
     pub actor: &'a Actor,
     pub clicks: Clicks,
     /// The answer to the reader's last click, with the id of the clicked card's request.
-    pub notice: Option<&'a (RequestId, Card)>,
+    pub notice: Option<&'a (SubjectId, Card)>,
 }
 
 /// Returns the id of a message's HTML element. Live updates replace the element with the same id.

@@ -4,7 +4,7 @@ use super::card::{lines, table};
 use super::layout::{Here, page};
 use super::parts::{cluster_badge, code};
 use super::timeline::Happened;
-use crate::cards::{Table, visible};
+use crate::cards::{CodeLanguage, Table, visible};
 use crate::interfaces::console::address;
 use crate::interfaces::console::viewer::Viewer;
 use actions::query::Answer;
@@ -84,7 +84,7 @@ impl Object<'_> {
                     Some("spec") => "Definition",
                     _ => "Containers",
                 };
-                details.fold data-keep="definition" { summary { (title) } (code("text", text)) }
+                details.fold data-keep="definition" { summary { (title) } (code(CodeLanguage::Text, text)) }
             }
         }
     }

@@ -1,6 +1,6 @@
 //! HTML elements that several pages share.
 
-use crate::cards::{ListedRequest, Tone, visible};
+use crate::cards::{CodeLanguage, ListedRequest, Tone, visible};
 use actions::cluster::Health;
 use jiff::Timestamp;
 use maud::{Markup, html};
@@ -69,18 +69,18 @@ const FOLD_LINES: usize = 12;
 
 /// Draws a monospaced block. Collapses long diffs, but not logs and help texts, which people asked
 /// to see.
-pub fn code(language: &str, text: &str) -> Markup {
+pub fn code(language: CodeLanguage, text: &str) -> Markup {
     let (lines, body) = (text.lines().count(), block(language, text));
     html! {
-        @if language == "diff" && lines > FOLD_LINES {
+        @if language == CodeLanguage::Diff && lines > FOLD_LINES {
             details.fold data-keep="code" { summary { "Diff (" (lines) " lines)" } (body) }
         } @else { (body) }
     }
 }
 
 /// Draws a monospaced block without folding it.
-pub fn block(language: &str, text: &str) -> Markup {
-    let is_diff = language == "diff";
+pub fn block(language: CodeLanguage, text: &str) -> Markup {
+    let is_diff = language == CodeLanguage::Diff;
     html! {
         pre class={ "code " (if is_diff { "diff" } else { "text" }) } tabindex="0" {
             @if is_diff { (diff(text)) } @else { (visible::block(text)) }

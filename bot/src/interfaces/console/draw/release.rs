@@ -4,7 +4,7 @@ use super::card::table;
 use super::layout::{Here, page};
 use super::parts::{cluster_badge, code, time};
 use super::prose::{prose, without_code};
-use crate::cards::visible;
+use crate::cards::{CodeLanguage, visible};
 use crate::interfaces::console::address;
 use crate::interfaces::console::viewer::Viewer;
 use crate::releases::{self, InstalledRelease, Releases};
@@ -141,7 +141,7 @@ fn on_cluster(found: &InstalledRelease, forms: &Forms) -> Markup {
             }
             details.fold data-keep={ "values-" (cluster) } {
                 summary { "Values and notes" }
-                (code("text", &content.values_and_notes()))
+                (code(CodeLanguage::Text, &content.values_and_notes()))
             }
         }
     }

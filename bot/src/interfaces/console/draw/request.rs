@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     cards::{
-        Card, ListedRequest,
+        Card, CodeLanguage, ListedRequest,
         draw::{self, span, state_words},
         visible,
     },
@@ -20,7 +20,7 @@ use heal::{incident::Incident, react::incident_of};
 use jiff::Timestamp;
 use ledger::{
     Decision, Entry, IncidentId, MaskedPlan, MaskedStep, Place, Request, RequestId, RequestState,
-    RequestView, Risk, Step, StepState, Target, Verdict,
+    RequestView, Risk, Step, StepState, SubjectId, Target, Verdict,
 };
 use maud::{Markup, html};
 
@@ -50,7 +50,7 @@ pub fn request(
     entries: &[Entry],
     given_up: &[(Place, String)],
     clicks: &Clicks,
-    told: Option<&(RequestId, Card)>,
+    told: Option<&(SubjectId, Card)>,
     telemetry: &Telemetry,
 ) -> Markup {
     let request = &view.request;
@@ -113,7 +113,7 @@ fn trace(id: RequestId, telemetry: &Telemetry) -> Markup {
 
 fn decision(decision: &Decision) -> String {
     match decision {
-        Decision::Refuse { rule, reason } => format!("Rule “{rule}” refused the request: {reason}"),
+        Decision::Refuse { rule, reason, .. } => format!("Rule “{rule}” refused the request: {reason}"),
         Decision::Allow { rule } => format!("Rule “{rule}” allowed the request"),
         Decision::Needs { rule, quorum } => {
             let typed = match (quorum.type_cluster, quorum.passkey) {
@@ -242,7 +242,7 @@ fn plan(plan: &MaskedPlan, with_diff: bool) -> Markup {
                     @for note in &plan.blast.notes { br; (visible::line(note)) }
                 } }
             }
-            @if with_diff && !plan.diff.is_empty() { (code("diff", &plan.diff)) }
+            @if with_diff && !plan.diff.is_empty() { (code(CodeLanguage::Diff, &plan.diff)) }
             h3 { "Steps" }
             (steps("steps", &plan.steps, &plan.target))
             @if !plan.verify.conditions.is_empty() {
@@ -318,8 +318,8 @@ pub fn entries(entries: &[Entry], requests: &[Request], incidents: &[Incident]) 
                         @let said = sentence(entry, title.as_deref()).unwrap_or_default();
                         tr data-entry=(entry.id) {
                             td { @match entry.seq {
-                                Some(seq) => span.sealed title="sealed into the hash chain" { "#" (seq) },
-                                None => span.unsealed title="not yet sealed into the hash chain" { "new" },
+                                Some(seq) => span.sealed title="Protected against changes" { "#" (seq) },
+                                None => span.unsealed title="Not yet protected against changes" { "new" },
                             } }
                             td { (time(entry.at)) }
                             td {

@@ -10,9 +10,9 @@ const FENCE: usize = 2 * "```\n".len();
 /// The part of a long text that the card shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VisiblePart {
-    /// The beginning, for diffs and tables.
+    /// Shows the first lines. Used for diffs and tables.
     Beginning,
-    /// The end, for logs.
+    /// Shows the last lines. Used for logs.
     End,
 }
 

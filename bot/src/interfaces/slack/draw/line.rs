@@ -2,7 +2,7 @@
 
 use super::limit;
 use super::parts::{mark, plain, plain_text};
-use crate::cards::{Button, Card, quoted, visible};
+use crate::cards::{Button, ButtonAction, Card, quoted, visible};
 use slack_morphism::prelude::*;
 
 /// Returns the card as one block. `drawn` draws its `details` button, which shows the whole card.
@@ -16,7 +16,7 @@ pub fn line(
     let more: String = more.into_iter().flatten().map(|part| format!(" · {}", quoted(&part))).collect();
     let (mark, title) = (mark(card.tone), limit::line(&quoted(&card.title), limit::HEADER));
     let more = visible::line(&more).into_owned();
-    let details = card.buttons.iter().find(|button| button.id == "details").and_then(drawn);
+    let details = card.buttons.iter().find(|button| button.is(ButtonAction::Details)).and_then(drawn);
     match (details, link) {
         (None, Some(link)) => {
             let title = SlackRichTextLink::new(SlackRelaxedUrl(link)).with_text(title);

@@ -14,7 +14,10 @@ pub use form::form;
 
 use super::interaction::ACTION;
 use crate::{
-    cards::{Button, Card, Piece, Table, draw, pieces, quoted, visible},
+    cards::{
+        Button, ButtonAction, ButtonStyle, Card, CodeLanguage, Piece, StepLineState, Table, draw, pieces,
+        quoted, visible,
+    },
     interfaces::button::ButtonPayload,
 };
 use code::VisiblePart;
@@ -66,8 +69,8 @@ pub fn message(card: &Card, address: impl Fn(&str) -> String, picture: Option<&S
         drawing.text(text, TEXT_ROOM, prose);
     }
     let fields = card.fields_without_log();
-    let (points, details) = fields.split_at(card.points());
-    drawing.fields(points);
+    let (key_fields, details) = fields.split_at(card.key_field_count());
+    drawing.fields(key_fields);
     drawing.buttons(card, &address);
     if let Some(incident) = card.short_incident() {
         drawing.incident(&incident, &address);
@@ -89,7 +92,7 @@ pub fn message(card: &Card, address: impl Fn(&str) -> String, picture: Option<&S
     if let Some(code) = &card.code {
         drawing.code(
             &code.text,
-            if code.language == "diff" { VisiblePart::Beginning } else { VisiblePart::End },
+            if code.language == CodeLanguage::Diff { VisiblePart::Beginning } else { VisiblePart::End },
         );
     }
     drawing.cut |= below.cut;
@@ -205,7 +208,7 @@ impl Drawing {
 
     /// Draws the links of a table's rows below the table, because code blocks cannot contain links.
     fn links(&mut self, table: &Table, address: &impl Fn(&str) -> String) {
-        let links = table.ways().map(|(says, path)| format!("<{}|{says}>", address(path)));
+        let links = table.row_links().map(|(says, path)| format!("<{}|{says}>", address(path)));
         let mut line = String::new();
         for link in links {
             if limit::length(&line) + limit::length(&link) + 3 > LINKS_ROOM.min(self.left) {
@@ -236,17 +239,18 @@ impl Drawing {
     }
 
     fn steps(&mut self, card: &Card) {
-        let mark = |state: &str| match state {
-            "done" => "✓ done",
-            "working" => "▸ working",
-            "failed" => "✗ failed",
-            "waiting" => "· waiting",
-            _ => "? unknown",
+        let mark = |state: StepLineState| match state {
+            StepLineState::Done => "✓ done",
+            StepLineState::Working => "▸ working",
+            StepLineState::Failed => "✗ failed",
+            StepLineState::Waiting => "· waiting",
+            StepLineState::NotRun => "– not run",
+            StepLineState::Unknown => "? unknown",
         };
         let lines: Vec<String> = card
             .steps
             .iter()
-            .map(|step| format!("{}: {}", mark(&step.state), visible::line(&step.text)))
+            .map(|step| format!("{}: {}", mark(step.state), visible::line(&step.text)))
             .collect();
         self.paragraph(&lines.join("\n"), STEPS_ROOM);
     }
@@ -269,7 +273,8 @@ impl Drawing {
         self.blocks.push(SlackDividerBlock::new().into());
         self.blocks.push(line::line(incident, link, |details| button(incident, details, address)));
         self.fields(&incident.fields);
-        let buttons = incident.buttons.iter().filter(|button| button.id != "details").cloned().collect();
+        let buttons =
+            incident.buttons.iter().filter(|button| !button.is(ButtonAction::Details)).cloned().collect();
         self.buttons(&Card { buttons, ..incident.clone() }, address);
         self.blocks.push(SlackDividerBlock::new().into());
     }
@@ -319,11 +324,13 @@ fn button(
     let label = format!("{}{more}", limit::line(&quoted(&button.label), limit::LABEL - 1));
     let drawn = SlackBlockButtonElement::new(plain_text(label)).with_action_id(action.into());
     let drawn = drawn.with_value(carried);
-    Some(match button.style.as_str() {
-        "primary" => drawn.with_style(SlackBlockButtonStyle::Primary),
-        "danger" => drawn.with_style(SlackBlockButtonStyle::Danger),
-        _ if button.id == "cancel" => drawn.with_confirm(line::confirmation(button, &card.title)),
-        _ => drawn,
+    Some(match button.style {
+        ButtonStyle::Primary => drawn.with_style(SlackBlockButtonStyle::Primary),
+        ButtonStyle::Danger => drawn.with_style(SlackBlockButtonStyle::Danger),
+        ButtonStyle::Plain if button.is(ButtonAction::Cancel) => {
+            drawn.with_confirm(line::confirmation(button, &card.title))
+        }
+        ButtonStyle::Plain => drawn,
     })
 }
 

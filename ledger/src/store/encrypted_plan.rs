@@ -1,5 +1,5 @@
-//! Full plans, which can contain secrets. They are stored encrypted, each for one revision of a
-//! request.
+//! Encrypted plans, one for each revision of a request. Unlike the plan that people see, an
+//! encrypted plan contains the secrets.
 
 use crate::store::error::corrupt;
 use crate::{Encrypted, KeyError, Keys, Ledger, Plan, Request, RequestId, Result, sql};

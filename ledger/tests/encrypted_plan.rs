@@ -1,4 +1,4 @@
-//! Tests of full plans: who can read them, and when they are deleted.
+//! Tests of encrypted plans: who can read them, and when they are deleted.
 
 use crate::support::*;
 use ledger::*;
@@ -43,9 +43,9 @@ async fn only_the_runner_gets_the_plan_with_its_secrets() {
 }
 
 #[tokio::test]
-async fn the_full_plan_is_deleted_when_it_can_neither_run_nor_be_undone() {
+async fn the_encrypted_plan_is_deleted_when_it_can_neither_run_nor_be_undone() {
     let (ledger, sql) = fresh_with_sql("encryptedgone").await;
-    let refuse = Decision::Refuse { rule: "r".into(), reason: "no".into() };
+    let refuse = Decision::refuse("r".into(), "no".into());
     with_secret(&ledger, "refused", refuse).await;
     let dry = Ask { dry_run: true, ..ask("dry") };
     let dry = Request::new(RequestId::new(), dry, shown(&plan("dry")), allow(), "p".into(), NOW);
