@@ -136,9 +136,10 @@ fn list_patch(list: &str, merge_key: &str, old: &[Value], new: &[Value], patch: 
     for key in old_keys.iter().filter(|key| !new_keys.contains(key)) {
         items.push(json!({merge_key: key, "$patch": "delete"}));
     }
-    let kept = old_keys.iter().filter(|key| new_keys.contains(key));
-    let added = new_keys.iter().filter(|key| !old_keys.contains(key));
-    if !kept.chain(added).eq(new_keys.iter()) {
+    // Without `$setElementOrder`, the API server puts new items first. The order matters, for
+    // example because a variable can only refer to earlier variables.
+    let kept: Vec<Value> = old_keys.iter().filter(|key| new_keys.contains(key)).cloned().collect();
+    if !kept.is_empty() && kept != new_keys {
         let order = new_keys.iter().map(|key| json!({merge_key: key})).collect();
         patch.insert(format!("$setElementOrder/{list}"), Value::Array(order));
     }
@@ -244,6 +245,15 @@ mod tests {
             json!({"spec": {"containers": [{"name": "app", "image": "a:2", "env": [{"name": "LEVEL", "$patch": "delete"}]}]}})
         );
         assert_eq!(strategic_patch(&to, &to), json!({}));
+    }
+
+    #[test]
+    fn a_patch_that_appends_a_variable_sets_the_order() {
+        let (first, last) = (json!({"name": "A", "value": "1"}), json!({"name": "B", "value": "$(A)"}));
+        assert_eq!(
+            strategic_patch(&json!({"env": [first]}), &json!({"env": [first, last]})),
+            json!({"$setElementOrder/env": [{"name": "A"}, {"name": "B"}], "env": [last]})
+        );
     }
 
     #[test]

@@ -238,8 +238,18 @@ fn revert_list(key: &str, now: &Value, tried: &Value, before: &Value) -> Value {
         items(list).find(|other| other[key] == item[key]).cloned().unwrap_or_default()
     };
     let kept = items(now).map(|item| revert(item, &find(tried, item), &find(before, item)));
-    let removed = items(before).filter(|item| find(now, item).is_null() && find(tried, item).is_null());
-    kept.filter(|item| !item.is_null()).chain(removed.cloned()).collect()
+    let mut list: Vec<Value> = kept.filter(|item| !item.is_null()).collect();
+    // Put each removed item back after its former predecessor, as the undo does.
+    let mut next = 0;
+    for item in items(before) {
+        if let Some(index) = list.iter().position(|other| other[key] == item[key]) {
+            next = index + 1;
+        } else if find(now, item).is_null() && find(tried, item).is_null() {
+            list.insert(next, item.clone());
+            next += 1;
+        }
+    }
+    list.into()
 }
 
 pub(super) fn without_restart(template: &Value) -> Value {
@@ -287,6 +297,15 @@ mod tests {
         let workload = json!({"kind": kind, "metadata": {"annotations": {STEP_ANNOTATION: step}}});
         let previous = previous_release(&workload, &revisions, &attempts)?;
         (!is_uncertain(&workload, &revisions, previous.revision)).then_some(previous.template)
+    }
+
+    #[test]
+    fn a_removed_item_returns_to_its_position() {
+        let list = |names: &[&str]| -> Value {
+            names.iter().map(|name| serde_json::json!({"name": name})).collect()
+        };
+        let reverted = revert_list("name", &list(&["A", "Z"]), &list(&["A"]), &list(&["FIRST", "A", "B"]));
+        assert_eq!(reverted, list(&["FIRST", "A", "B", "Z"]));
     }
 
     #[test]

@@ -8,8 +8,24 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Lists to which Petrel adds no items, because a request does not contain all their fields.
-const LISTS: [&str; 2] = ["containers", "initContainers"];
+/// The lists of named items in a pod. Petrel adds no such list to a manifest, because a request may
+/// not contain all fields of its items.
+const LISTS: &[&str] = &[
+    "claims",
+    "containers",
+    "env",
+    "httpHeaders",
+    "imagePullSecrets",
+    "initContainers",
+    "options",
+    "ports",
+    "resourceClaims",
+    "schedulingGates",
+    "sysctls",
+    "volumeDevices",
+    "volumeMounts",
+    "volumes",
+];
 const KUSTOMIZATIONS: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 
 /// Why [`edit`] changed no file.
@@ -77,6 +93,7 @@ pub fn changes(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), St
 }
 
 /// Collects the fields that a patch sets. Paths contain the names of list items, not their index.
+/// Fails if a part of the patch is not supported, but still collects the other parts.
 fn leaves(
     body: &Value,
     path: &mut Vec<String>,
@@ -95,18 +112,20 @@ fn leaves(
             return Ok(());
         }
     };
+    let mut result = Ok(());
     for (name, part) in parts {
         if name.starts_with('$') {
-            return Err("this change is too complex for Petrel; edit the manifests by hand".into());
+            result = Err("this change is too complex for Petrel; edit the manifests by hand".into());
+            continue;
         }
         // Skip the name of a list item, because it is already part of the path.
         if name != "name" || !part.is_string() {
             path.push(name.into());
-            leaves(part, path, found)?;
+            result = result.and(leaves(part, path, found));
             path.pop();
         }
     }
-    Ok(())
+    result
 }
 
 /// Positions of values in a file, each with its new value.
@@ -385,6 +404,21 @@ mod tests {
         assert_eq!(missing.unwrap_err(), "no manifest sets spec.replicas of Deployment checkout");
         let twice = edited(&[("a.yaml", MANIFEST), ("b.yaml", MANIFEST)], &[replicas(6)], &[]);
         assert!(twice.unwrap_err().ends_with("a.yaml, b.yaml"));
+    }
+
+    #[test]
+    fn a_missing_list_is_not_added_as_a_map() {
+        let variable = change("spec/template/spec/containers/app/env/A/value", Value::Null, json!("1"));
+        let refused = edited(&[("a.yaml", MANIFEST)], &[variable], &[]).unwrap_err();
+        assert!(refused.starts_with("no manifest sets"), "{refused}");
+    }
+
+    #[test]
+    fn the_old_image_is_found_in_an_undo_that_also_removes_a_variable() {
+        let undo = json!({"env": [{"name": "A", "$patch": "delete"}], "image": "app:1"});
+        let mut found = BTreeMap::new();
+        assert!(leaves(&undo, &mut Vec::new(), &mut found).is_err());
+        assert_eq!(found, BTreeMap::from([(vec!["image".to_string()], json!("app:1"))]));
     }
 
     #[test]

@@ -45,6 +45,10 @@ const OUTCOMES: [&str; 14] = [
 /// Kinds of objects. The word after them is the name of an object.
 const KINDS: [&str; 4] = ["secret", "secrets", "externalsecret", "sealedsecret"];
 
+/// Directives of nginx that look like the name of a password. Their value is a server's address.
+const UPSTREAMS: [&str; 6] =
+    ["proxy_pass", "fastcgi_pass", "uwsgi_pass", "scgi_pass", "grpc_pass", "memcached_pass"];
+
 /// Finds the secret values of [`DIRECTIVES`] in one line.
 pub fn known(line: &str, found: &mut Vec<Range<usize>>) {
     let mut from = 0;
@@ -108,7 +112,8 @@ fn second_word(line: &str) -> Option<Range<usize>> {
     let value = commands(value).next().map_or(value, |end| &value[..end]);
     let is_count = name.to_ascii_lowercase().contains("tokens") && value.parse::<f64>().is_ok();
     let is_value = value.contains(char::is_alphanumeric) && !value.starts_with('=');
-    (is_value && !is_count && !is_no_secret(value)).then(|| start..start + value.len())
+    let is_switch = ["on", "off"].iter().any(|switch| value.eq_ignore_ascii_case(switch));
+    (is_value && !is_count && !is_switch && !is_no_secret(value)).then(|| start..start + value.len())
 }
 
 /// Returns true if the first word of a line names a secret, and not an object or a service.
@@ -118,6 +123,7 @@ fn is_setting(name: &str) -> bool {
         && is_secret_field(name)
         && (!name.contains('-') || ends_in_secret(name) || name.ends_with("-pass"))
         && !KINDS.iter().any(|kind| name.eq_ignore_ascii_case(kind))
+        && !UPSTREAMS.contains(&name)
 }
 
 /// Returns true if a word says what happened to a secret, as in `token refreshed`.

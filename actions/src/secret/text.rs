@@ -417,6 +417,7 @@ mod tests {
             "password expired\nToken refreshed.\ninvalid token\ntoken mismatch",
             "Secret shop/db\ntoken-service v2\nmax_tokens 4096\ncredentials {",
             "Header Authorization is missing",
+            "server_tokens off;\nproxy_pass http://shop:8080;\nfastcgi_pass php:9000;",
             "auth: kerberos, auth=none, \"auth\": \"password\"",
             "failed to fetch token: connection refused",
             "cache key=a:b, partition_key=7, max_tokens=4096, used tokens: 150",
