@@ -128,6 +128,11 @@ pub async fn create(admin: &ClusterConfig, roles: Roles) -> Result<Account> {
     Err(other(format!("Kubernetes has not written a token into the Secret {NAME}/{TOKEN}")))
 }
 
+/// Returns the token of the service account, or an empty text if it has none.
+pub async fn token(admin: &ClusterConfig) -> Result<String> {
+    secret_text(admin, NAME, TOKEN, "token").await
+}
+
 /// Removes all rights from the service account and deletes its token.
 /// Keeps the account and its namespace, because Petrel itself may run there.
 pub async fn disable(admin: &ClusterConfig) -> Result<()> {
@@ -214,6 +219,14 @@ pub async fn secret_text(cluster: &ClusterConfig, namespace: &str, name: &str, k
     let secret = cluster.find(&ObjectRef::new("v1", "Secret", Some(namespace), name)).await?;
     let bytes = secret.and_then(|secret| BASE64_STANDARD.decode(secret["data"][key].as_str()?).ok());
     Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned())
+}
+
+/// Returns the keys of a Secret, or no keys if the Secret does not exist.
+pub async fn secret_keys(cluster: &ClusterConfig, namespace: &str, name: &str) -> Result<Vec<String>> {
+    let cluster = Clusters::new(vec![cluster.clone()]).get(&cluster.name)?;
+    let secret = cluster.find(&ObjectRef::new("v1", "Secret", Some(namespace), name)).await?;
+    let data = secret.as_ref().and_then(|secret| secret["data"].as_object());
+    Ok(data.into_iter().flat_map(|data| data.keys().cloned()).collect())
 }
 
 async fn patch_data(cluster: &Cluster, object: &ObjectRef, data: &Value) -> Result<()> {

@@ -164,6 +164,7 @@ pub fn conditions(conditions: &[Condition], target: &Target) -> String {
     let text = |condition: &Condition| {
         let (object, text) = match condition {
             Condition::RolloutComplete { object } => (object, "rollout complete".to_string()),
+            Condition::Replicas { object, count: 0 } => (object, "scaled to 0".into()),
             Condition::Replicas { object, count } => (object, format!("{count} ready")),
             Condition::NotCrashLooping { object } => (object, "not crash-looping".into()),
             Condition::Gone { object } => return format!("{} is gone", name(object, target)),
@@ -195,6 +196,13 @@ fn name(object: &ObjectRef, target: &Target) -> String {
 mod tests {
     use super::*;
     use ledger::testing;
+
+    #[test]
+    fn a_workload_without_replicas_is_not_called_ready() {
+        let plan = testing::plan("checkout");
+        let object = plan.steps[0].object().unwrap().clone();
+        assert_eq!(conditions(&[Condition::Replicas { object, count: 0 }], &plan.target), "scaled to 0");
+    }
 
     #[test]
     fn the_steps_of_a_runbook_say_what_they_wait_for_and_clean_up() {

@@ -3,7 +3,7 @@
 use crate::config::{Database, DatabaseSource};
 use anyhow::{Context, Result, bail};
 use ledger::private::{PrivateError, PrivatePostgres};
-use ledger::{Connect, Keys, Ledger};
+use ledger::{Connect, Keys, Ledger, LedgerError};
 use secrecy::ExposeSecret;
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write};
@@ -33,7 +33,7 @@ impl OpenDatabase {
 }
 
 /// Connects for `petrel serve`, and waits for the database without a time limit. Returns `None` if
-/// the process is stopped while it waits.
+/// the process is stopped while it waits. Fails if the key file belongs to another database.
 pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Option<OpenDatabase>> {
     let (url, private) = match &database.source {
         DatabaseSource::Url { url, .. } => (url.expose_secret().to_string(), None),
@@ -45,10 +45,16 @@ pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Optio
     let to = Connect { url, connections: database.connections, keys: keys(database)? };
     let mut wait = Duration::from_millis(50);
     loop {
-        let error = match Ledger::connect(&to).await {
+        let error = match connect_and_check_keys(&to).await {
             Ok(ledger) => return Ok(Some(OpenDatabase { ledger, private })),
             Err(error) if error.is_transient() => error,
-            Err(error) => return Err(error.into()),
+            Err(error) => {
+                if let Some(private) = private {
+                    // Ignore a failed stop, because the operator needs the first error.
+                    let _ = private.stop().await;
+                }
+                return Err(error.into());
+            }
         };
         tracing::warn!(%error, retry_in_ms = wait.as_millis(), "waiting for the database");
         tokio::select! {
@@ -58,6 +64,15 @@ pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Optio
         // Wait at most 500 ms, so that Petrel is ready within a second after the database.
         wait = (wait * 2).min(Duration::from_millis(500));
     }
+}
+
+async fn connect_and_check_keys(to: &Connect) -> Result<Ledger, LedgerError> {
+    let ledger = Ledger::connect(to).await?;
+    if let Err(error) = ledger.check_keys().await {
+        ledger.close().await;
+        return Err(error);
+    }
+    Ok(ledger)
 }
 
 /// Connects for other subcommands. Fails if the database does not respond. Uses the private

@@ -196,7 +196,7 @@ impl Default for Metrics {
                 "forged_rows",
                 "Database rows without a valid signature, which Petrel ignored",
             ),
-            database_up: add(r, "database_up", "Whether the database answers this replica"),
+            database_up: add(r, "database_up", "Whether this replica can write to the database"),
             registry,
             stored,
         }

@@ -17,9 +17,9 @@ use heal::{
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    ChangedField, ClusterEvent, EventSearch, IncidentFilter, InventoryFilter, Ledger, LedgerError,
-    ObjectVersion, Request, RequestFilter, RequestId, RequestState, Target, VersionFilter, event::Workload,
-    family,
+    ChangedField, ClusterEvent, EventSearch, FieldDifference, IncidentFilter, InventoryFilter, Ledger,
+    LedgerError, ObjectVersion, Request, RequestFilter, RequestId, RequestState, Target, VersionFilter,
+    event::Workload, family,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -392,7 +392,7 @@ fn change_lines(
 ) -> Vec<TimelineLine> {
     let is_release = |version: &ObjectVersion| {
         let is_of_pods =
-            |change: &String| matches!(ChangedField::of(change), ChangedField::Image | ChangedField::Other);
+            |change: &FieldDifference| matches!(change.field, ChangedField::Image | ChangedField::Other);
         subject.is_object(&version.kind, &version.name) && version.changes.iter().any(is_of_pods)
     };
     let mut found = Vec::new();
@@ -430,12 +430,10 @@ fn version_line(subject: &TimelineSubject, version: &ObjectVersion) -> TimelineL
 
 /// Joins descriptions of changes into one line. Mentions changed annotations only if nothing else
 /// has changed.
-fn join_changes(changes: &[String]) -> String {
-    let (annotations, others): (Vec<&str>, Vec<&str>) = changes
-        .iter()
-        .map(String::as_str)
-        .partition(|change| ChangedField::of(change) == ChangedField::Annotation);
-    if others.is_empty() { annotations.join(", ") } else { others.join(", ") }
+fn join_changes(changes: &[FieldDifference]) -> String {
+    let only_annotations = changes.iter().all(|change| change.field == ChangedField::Annotation);
+    let shown = changes.iter().filter(|change| only_annotations || change.field != ChangedField::Annotation);
+    shown.map(|change| change.text.as_str()).collect::<Vec<_>>().join(", ")
 }
 
 /// Returns incidents, events and new log messages of the subject.
@@ -590,8 +588,9 @@ mod tests {
 
     #[test]
     fn annotations_are_named_only_if_nothing_else_has_changed() {
-        let changes = ["image of web: web:1 → web:2", "annotations: none → {\"a\":\"b\"}"].map(String::from);
-        assert_eq!(join_changes(&changes), changes[0]);
-        assert_eq!(join_changes(&changes[1..]), changes[1]);
+        let changes = [(ChangedField::Image, "image of web: 1 → 2"), (ChangedField::Annotation, "a: b → c")]
+            .map(|(field, text)| FieldDifference { field, text: text.into() });
+        assert_eq!(join_changes(&changes), changes[0].text);
+        assert_eq!(join_changes(&changes[1..]), changes[1].text);
     }
 }

@@ -443,4 +443,9 @@ async fn a_chat_room_shows_only_what_all_its_members_may_read() {
     assert!(!leads.fields.is_empty() && leads.code.is_none(), "leads read no logs: {leads:?}");
     let all = shown("slack:T1:CALL", link).await;
     assert!(all.fields.is_empty() && all.code.is_none(), "{all:?}");
+
+    // Petrel does not know who is in this direct conversation, so its reader may be eve.
+    env.app.ledger.show(request.id, &Place("slack:T1:DEVE".into())).await.unwrap();
+    let direct = platform.until("slack:T1:DEVE", "a card", |cards| !cards.is_empty()).await;
+    assert_eq!((direct[0].title.as_str(), direct[0].fields.len()), ("Details are hidden", 0));
 }

@@ -59,8 +59,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: Petrel's database does not answer
-              description: No replica can read the database, so people cannot approve changes and Petrel heals nothing. Petrel's log says why. Petrel continues when the database is back.
+              summary: Petrel's database does not answer or is read-only
+              description: No replica can write to the database, so people cannot approve changes and Petrel heals nothing. Petrel's log says why. Petrel continues when the database is back.
       - {alertname: PetrelDown, eval_time: 10m}
       - alertname: PetrelDown
         eval_time: 14m

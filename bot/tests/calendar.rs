@@ -2,6 +2,7 @@
 
 use crate::{browser::Browser, environment::Environment};
 use bot::serve;
+use jiff::{SignedDuration, Timestamp};
 
 const POLICY: &str = r#"
 person = [
@@ -29,7 +30,7 @@ cluster = "prod-eu"
 namespace = "shop"
 [[schedule]]
 name = "nightly"
-at = "0 0 3 * * *"
+at = "0 0 HOUR * * *"
 place = "console:ops"
 line = "restart deploy/cart -n shop -c prod-eu"
 [console]
@@ -39,9 +40,15 @@ person = [
 ]
 "#;
 
+/// Returns the configuration. Its schedule is due in half a day, so it never runs during a test.
+fn config() -> String {
+    let due = Timestamp::now() + SignedDuration::from_hours(12);
+    CONFIG.replace("HOUR", &due.strftime("%-H").to_string())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_calendar_shows_what_is_planned_to_those_who_may_read_it() {
-    let env = Environment::under(POLICY, "calendar", CONFIG).await;
+    let env = Environment::under(POLICY, "calendar", &config()).await;
     let planned = env.said("ann", "restart deploy/checkout --at \"in 2h\"").await;
     assert!(planned.contains("not_before: Some"), "{planned}");
     let all = ["Restart Deployment checkout", "nightly: restart deploy/cart", "freeze-of-production"];
@@ -63,7 +70,7 @@ async fn the_calendar_shows_what_is_planned_to_those_who_may_read_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_audit_log_can_be_filtered_by_person_cluster_and_date() {
-    let env = Environment::under(POLICY, "audit_filters", CONFIG).await;
+    let env = Environment::under(POLICY, "audit_filters", &config()).await;
     env.said("ann", "restart deploy/checkout --at \"in 2h\"").await;
     env.said("eve", "whoami").await;
     let ann = Browser::sign_in(serve::router(env.app.clone()), "ann").await;

@@ -108,6 +108,8 @@ pub(crate) fn with_run(
         undo_cause: None,
         undo_is_late: false,
         progress: progress.map(String::from),
+        warnings: None,
+        warnings_namespace: None,
         waits_for: None,
         waits_until: None,
         question: None,
@@ -303,7 +305,7 @@ states! {
 
 #[test]
 fn the_card_of_a_failed_verification_begins_with_the_outcome_and_the_next_step() {
-    let cause = "verification failed: 2 pods crash-loop. The cluster says: BackOff: restarting";
+    let cause = "verification failed: 2 pods crash-loop";
     let report = format!("{cause}. Undone, but there is a problem: {cause}. Check with `describe`");
     let ended =
         verifying().end(Ended::FailedWith(RunFailure::UnverifiedUnhealthy, report.clone()), at(100)).unwrap();
@@ -311,10 +313,26 @@ fn the_card_of_a_failed_verification_begins_with_the_outcome_and_the_next_step()
     let lines = [
         "The change failed its check and was undone, but a problem remains: check the target now.",
         "Verification failed: 2 pods crash-loop.",
-        "The cluster says: BackOff: restarting.",
     ];
     assert_eq!(card.text, Some(lines.join("\n")));
     assert!(card.fields.contains(&("Full report".into(), report)), "{card:?}");
+}
+
+/// Returns a request in verification whose run has found a warning event in the namespace `ops`.
+pub(crate) fn with_warning() -> RequestView {
+    let mut view = with_run(verifying(), Phase::Verify, None, &[]);
+    let run = view.run.as_mut().unwrap();
+    (run.warnings, run.warnings_namespace) = (Some("FailedCreate: quota".into()), Some("ops".into()));
+    view
+}
+
+#[test]
+fn warning_events_on_the_card_of_a_request_need_the_query_events() {
+    let card = card(&with_warning());
+    assert_eq!(card.fields[0], ("Kubernetes warnings".to_string(), "FailedCreate: quota".to_string()));
+    let access = card.guard.events.clone().unwrap();
+    assert_eq!((access.query.as_str(), access.scope), ("events", Scope::Namespace("ops".into())));
+    assert!(!format!("{:?}", card.without(bot::access::GuardedPart::Events)).contains("FailedCreate"));
 }
 
 #[test]
@@ -601,6 +619,14 @@ fn words_in_a_note_change_neither_the_status_nor_the_advice() {
         assert_eq!(spoofed.status, plain.status);
         assert_eq!(spoofed.text, plain.text.map(|text| text.replace("erbatim", &hostile[1..])));
     }
+}
+
+#[test]
+fn a_cancellation_is_shown_whatever_the_wording_of_its_note() {
+    let note = Some("stopped by ann: wrong shop".to_string());
+    let request = Request { cancel: Some(testing::actor("ann")), note, ..verifying() };
+    let text = card(&with_run(request, Phase::Verify, None, &[])).text.unwrap();
+    assert!(text.starts_with("Stopped by ann: wrong shop."), "{text}");
 }
 
 #[test]

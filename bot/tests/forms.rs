@@ -31,6 +31,21 @@ async fn a_form_begins_with_what_people_need_and_shows_the_current_state() {
     let folded = page.find("More options").unwrap();
     assert!(places[5] < folded && folded < places[6], "the form folds what nobody has filled in: {page}");
     assert!(page.contains("<strong>At least</strong>") && !page.contains("--at-least"), "{page}");
+    assert!(page.contains("<p data-production=\"prod-eu\"><span class=\"cluster production\""), "{page}");
+    let other = ann.get("/commands/scale?cluster=staging").await.text;
+    assert!(other.contains("<p data-production=\"prod-eu\" hidden>"), "{other}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_search_suggests_a_workload_for_a_misspelt_name() {
+    let (_env, ann) = open("forms_search", "").await;
+    let page = eventually("a suggestion", async || {
+        let page = ann.get("/search?q=chekout").await.text;
+        if page.contains("Did you mean") { Ok(page) } else { Err(page) }
+    })
+    .await;
+    assert!(page.contains("/clusters/prod-eu/shop/deployment/checkout"), "{page}");
+    assert!(ann.get("/search?q=zzzzzz").await.text.contains("Nothing found."));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

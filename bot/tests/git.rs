@@ -132,7 +132,7 @@ async fn merge(host: &str) {
     let card = env.ask("scale deploy/checkout 6 --for 1h").await;
     assert_eq!(env.click("bob", "approve", &card).await, None);
     let card = env.card("ops", "In effect").await;
-    assert!(card.buttons.iter().any(|button| button.label == "Undo now"), "{card:#?}");
+    assert!(card.buttons.iter().any(|button| button.label == "End early"), "{card:#?}");
     let eve = env.click("eve", "pull-request", &card).await.unwrap();
     assert!(eve.contains("may cancel this"), "{eve}");
     for _ in 0..2 {

@@ -55,7 +55,7 @@ async fn known(env: &Environment, image: &str) {
     let newest = VersionFilter::of(&checkout, 1);
     testing::eventually(image, async || {
         let versions = env.app.ledger.versions(&newest).await.unwrap();
-        versions.iter().any(|version| version.changes.iter().any(|change| change.ends_with(image)))
+        versions.iter().any(|version| version.changes.iter().any(|change| change.text.ends_with(image)))
     })
     .await;
 }

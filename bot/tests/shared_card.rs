@@ -68,9 +68,22 @@ async fn the_card_of_an_incident_first_shows_the_proposal_and_finally_what_happe
     assert_eq!((&eve.title, eve.incident), (&incident.title, None), "she may only read the incident");
     let cat = shown_to(&env, "cat", &card).await;
     assert_eq!((&cat.title, cat.incident), (&card.title, None), "she may only read the request");
+    let direct = ledger::Place("slack:T1:DCAT".into());
+    assert_eq!(env.app.card_for_anybody_in(&direct, card.clone(), Timestamp::now()), None);
+    for (name, may_read_events) in [("ann", true), ("cat", false)] {
+        let who = env.app.gate.who(&actor(name)).await.unwrap().unwrap();
+        let view = env.app.without_hidden_events(&who, crate::draw::with_warning(), Timestamp::now());
+        assert_eq!(view.run.unwrap().warnings.is_some(), may_read_events, "{name}");
+    }
 
     assert!(env.click("ann", "details", incident).await.unwrap().contains("Severity"));
     env.click("ann", "take", incident).await;
+    let warning = "ann has taken over this incident. Ask them before you approve.";
+    let warns = |card: &Card| card.fields.iter().any(|(_, text)| text == warning);
+    let id = incident.subject.unwrap().as_incident();
+    let taken = bot::cards::incident::incident(&env.app, id, false, Timestamp::now()).await.unwrap().unwrap();
+    assert!(!warns(&card) && warns(&shown_to(&env, "bob", &taken).await), "{taken:?}");
+    assert!(!warns(&shown_to(&env, "cat", &taken).await), "she may not read the incident");
     assert_eq!(env.click("bob", "approve", &card).await, None);
     eventually("the card of the incident", async || {
         let cards = env.cards("ops", "ann").await;

@@ -77,7 +77,9 @@ impl<T, E: Debug> Look for Result<T, E> {
     }
 }
 
-pub const NOW: Timestamp = Timestamp::constant(1_800_000_000, 123_456_000);
+/// Friday, 2055-01-15 08:00 UTC. This time must be in the future, because the database uses the
+/// real clock to refuse expired approvals.
+pub const NOW: Timestamp = Timestamp::constant(2_683_612_800, 123_456_000);
 
 /// The time `seconds` after [`NOW`].
 pub fn at(seconds: i64) -> Timestamp {

@@ -95,6 +95,19 @@ async fn a_replica_claims_only_runs_that_its_keys_can_decrypt() {
 }
 
 #[tokio::test]
+async fn a_key_file_is_refused_if_only_other_keys_have_signed_rows() {
+    let (_, owner_url) = fresh("wrongkey").await;
+    let (old, new) = (Keys::generate(), Keys::generate());
+    let (first, wrong) = (replica(&owner_url, &old).await, replica(&owner_url, &new).await);
+    wrong.check_keys().await.expect("an empty database accepts every key");
+    with_secret(&first, "checkout", allow()).await;
+    assert!(matches!(wrong.check_keys().await, Err(LedgerError::WrongKeys)));
+    replica(&owner_url, &format!("{new}{old}")).await.check_keys().await.expect("a rotation");
+    with_secret(&wrong, "cart", allow()).await;
+    first.check_keys().await.expect("a row with an unknown key does not prevent a start");
+}
+
+#[tokio::test]
 async fn ending_a_run_whose_key_is_lost_frees_its_target() {
     let (_, owner_url) = fresh("lostkey").await;
     let before = replica(&owner_url, &Keys::generate()).await;

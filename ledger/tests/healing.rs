@@ -158,11 +158,11 @@ async fn an_incident_is_claimed_after_a_wake_about_its_request() {
     let id = incident.id;
     let folded = BatchChanges { incidents: vec![incident_update(&incident)], ..BatchChanges::default() };
     ledger.fold_events(&BatchKeys::default(), at(0), |_| folded).await.expect("an incident");
-    let waits = "update incident set due_at = '2027-01-16', request = $1, request_state = 'awaiting'";
+    let waits = "update incident set due_at = '2055-01-16', request = $1, request_state = 'awaiting'";
     sqlx::query(waits).bind(request.id.0).execute(&sql).await.expect("it waits");
     let claims = async |except: &[IncidentId], heard: Option<&Wakeups>| {
         let claimed = ledger.claim_incidents(9, except, heard, SignedDuration::from_secs(1), at(0)).await;
-        let again = "update incident set due_at = '2027-01-16', request_state = 'awaiting'";
+        let again = "update incident set due_at = '2055-01-16', request_state = 'awaiting'";
         raw_sql(again).execute(&sql).await.expect("it waits again");
         claimed.expect("claims").len()
     };

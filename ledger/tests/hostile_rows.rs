@@ -27,7 +27,7 @@ async fn lists_leave_out_rows_that_cannot_be_read() {
            from (values (1, '{"claims": ["data"]}'), (2, '{"ready": 1e999, "claims": 5}'), (3, '{"claims": [null]}')) as pods (n, details);
            insert into object_version (cluster, kind, namespace, name, number, at, manager, changes, config)
            values ('prod', 'Deployment', 'shop', 'web', 1, now(), 'x', '{}', '{"a": 1}'),
-                  ('prod', 'Deployment', 'shop', 'web', 2, now(), 'x', '{}', '{"a": 1e999}');
+                  ('prod', 'Deployment', 'shop', 'web', 2, now(), 'x', '{without_field}', '{"a": 1e999}');
            insert into log_messages values ('web', '"\ud800"', now());
            insert into log_memory values ('otlp', 'web', '1e999', now());
            insert into inspected values ('prod', 'a', '{"a": "b"}', now()), ('prod', 'b', '1e999', now());

@@ -76,10 +76,11 @@ async fn a_version_is_stored_only_if_the_configuration_has_changed() {
     // The object was deleted and created again.
     change(2, "cart:2", 3, false, 4).await;
     let versions = ledger.versions(&VersionFilter::of(&cart(), 9)).await.unwrap();
-    let shown: Vec<(u32, String)> = versions.iter().map(|one| (one.number, one.changes.join("; "))).collect();
+    let shown: Vec<(u32, String)> = versions.iter().map(|one| (one.number, one.summary())).collect();
     let expected = [(3, "replicas: 2 → 3"), (2, "image of app: cart:1 → cart:2"), (1, "")];
     assert_eq!(shown, expected.map(|(number, changes)| (number, changes.to_string())));
     assert_eq!((versions[0].manager.as_str(), versions[0].at), ("kubectl-edit", at(4)));
+    assert_eq!(versions[0].changes[0].field, ledger::ChangedField::Replicas);
     let second = ledger.configuration(&cart(), 2).await.unwrap();
     assert_eq!(
         second,

@@ -59,6 +59,9 @@ async fn many_processes_may_want_a_fresh_database_at_once() {
     for (ledger, owner_url) in made {
         ledger.ping().await.unwrap();
         Ledger::migrate(&owner_url, "petrel").await.expect("migrating twice changes nothing");
+        let query = sqlx::query_scalar("select has_database_privilege('petrel', current_database(), 'temp')");
+        let may_create: bool = query.fetch_one(&owner(&owner_url).await).await.unwrap();
+        assert!(!may_create, "the serving role may create temporary tables");
     }
 }
 

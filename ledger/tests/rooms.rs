@@ -249,7 +249,8 @@ async fn only_old_and_finished_chat_data_is_deleted() {
     // requests and messages use the test's clock.
     let later = Timestamp::now().max(at(100)) + SignedDuration::from_hours(1);
     let keep = Retention { rooms: SignedDuration::ZERO, events: SignedDuration::ZERO };
-    assert_eq!(ledger.prune(Retention::default(), 100, at(100)).await.unwrap(), 0, "nothing is old");
+    let early = Timestamp::now();
+    assert_eq!(ledger.prune(Retention::default(), 100, early).await.unwrap(), 0, "nothing is old");
     let mut batches = 0;
     while ledger.prune(keep, 1, later).await.unwrap() > 0 {
         batches += 1;

@@ -142,7 +142,8 @@ pub fn creating(pod: &Value) -> Report {
     Report { status: status_of(pod, "Pending", false, &creating), events: Vec::new() }
 }
 
-/// Returns the report for a pod whose image does not exist.
+/// Returns the report for a pod whose image does not exist. The report skips the first minute of
+/// retries by an earlier `startTime`, so that tests and the demo do not wait for them.
 pub fn missing(pod: &Value) -> Report {
     let failure = |container: &Value| {
         let image = text(container, &["image"]);
@@ -158,7 +159,10 @@ pub fn missing(pod: &Value) -> Report {
         let failed = format!("Failed to pull image \"{}\": {error}", text(container, &["image"]));
         [event(true, "Failed", failed), event(false, "BackOff", back_off)]
     });
-    Report { status: status_of(pod, "Pending", false, &stuck), events: events.collect() }
+    let mut status = status_of(pod, "Pending", false, &stuck);
+    let started = jiff::Timestamp::now() - Duration::from_secs(60);
+    status["startTime"] = json!(started.strftime("%Y-%m-%dT%H:%M:%SZ").to_string());
+    Report { status, events: events.collect() }
 }
 
 /// Returns the report for a pod whose containers run.

@@ -1,6 +1,6 @@
 //! `apply` creates and changes the objects in a manifest file, with server-side apply.
 
-use super::{change::merge_patch, draft::unblock, loss, manifest, prelude::*};
+use super::{change::undo_patch, draft::unblock, loss, manifest, prelude::*};
 use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, exact};
 use crate::objects::{configured, diff, diff_new, listed, node_access, service_accounts, text};
 use crate::policy::{Access, Scope};
@@ -126,7 +126,8 @@ pub(super) struct ObjectChange {
     pub body: Value,
 }
 
-async fn plan(context: PlanContext<'_>) -> Result<Plan> {
+/// Reads the file with manifests, and returns the objects that it would create or change.
+async fn read_changes(context: PlanContext<'_>) -> Result<Vec<ObjectChange>> {
     let invalid = |why: &str| PlanError::Invalid(why.into());
     let file = context.parameters["manifests"].as_str();
     let file =
@@ -146,6 +147,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         let tried = try_join_all(some.iter().map(|object| attempt(context, object, &made))).await?;
         changes.extend(tried.into_iter().flatten());
     }
+    Ok(changes)
+}
+
+async fn plan(context: PlanContext<'_>) -> Result<Plan> {
+    let changes = read_changes(context).await?;
     if changes.is_empty() {
         return Err(PlanError::Nothing("all objects already match the file".into()));
     }
@@ -163,7 +169,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             }
             Some(before) => {
                 steps.push(Step::Patch { object: object.clone(), kind: PatchKind::Apply, body });
-                let back = merge_patch(&configured(after), &configured(before));
+                let back = undo_patch(&configured(after), &configured(before));
                 prior.insert(named.clone(), back.clone());
                 undo.push(Step::Patch { object: object.clone(), kind: PatchKind::Merge, body: back });
                 diff(before, after, true)
@@ -347,6 +353,7 @@ pub(super) async fn rollout(
     if before.as_ref().is_some_and(|before| before["spec"]["template"] != after["spec"]["template"]) {
         let mut own = subject.blast().await?;
         subject.rollout_notes(&mut own);
+        super::quota::warn_of_surge(context.cluster, after, &mut own).await;
         pods = own.of;
         blast.pods += own.pods;
         blast.of += own.of;

@@ -29,6 +29,19 @@ pub fn merge_patch(from: &Value, to: &Value) -> Value {
     Value::Object(patch)
 }
 
+/// Returns the merge patch that undoes a change. If the change has created the annotations of a pod
+/// template, the patch removes each annotation. So annotations that others add stay (G7).
+pub fn undo_patch(after: &Value, before: &Value) -> Value {
+    const ANNOTATIONS: &str = "/spec/template/metadata/annotations";
+    let mut patch = merge_patch(after, before);
+    if let (Some(removed @ Value::Null), Some(added)) =
+        (patch.pointer_mut(ANNOTATIONS), after.pointer(ANNOTATIONS))
+    {
+        *removed = merge_patch(added, &json!({}));
+    }
+    patch
+}
+
 /// Returns the strategic merge patch between two pod templates. Returns `{}` if they are equal.
 /// Lists with a merge key are patched item by item, so unchanged containers are not in the patch.
 ///

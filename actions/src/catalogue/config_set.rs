@@ -169,6 +169,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 async fn restart(workload: &LiveTarget, at: &str, plan: &mut Plan) -> Result<()> {
     let mut blast = workload.blast().await?;
     workload.rollout_notes(&mut blast);
+    super::quota::warn_of_surge(&workload.cluster, &workload.object, &mut blast).await;
     let patch = |at: Value| Step::Patch {
         object: workload.reference.clone(),
         kind: PatchKind::Merge,

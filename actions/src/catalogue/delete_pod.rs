@@ -57,17 +57,8 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     // The notes name the pod, because a runbook shows the notes of all its steps in one list.
     let name = subject.words();
     match owner(&subject).await? {
-        Some((workload, siblings)) => {
-            match siblings {
-                Ok(siblings) => {
-                    blast.of = siblings.max(1);
-                    if siblings == 1 {
-                        let ObjectRef { kind, name: owner, .. } = &workload;
-                        blast.notes.push(format!("{name} is the only pod of {kind} {owner}"));
-                    }
-                }
-                Err(why) => blast.notes.push(format!("the number of pods of its workload is unknown: {why}")),
-            }
+        Some(workload) => {
+            count_pods(&subject, &workload, &mut blast).await?;
             if WORKLOADS.contains(&workload.kind.as_str()) {
                 // Send an empty patch as a dry run, so that the cluster warns if it would refuse
                 // the replacement pod. Ignore errors, because deleting a pod needs no right to
@@ -112,9 +103,8 @@ fn shown_fields(pod: &Value) -> Value {
     })
 }
 
-/// Returns the workload that will replace the pod, such as its Deployment. Also returns the
-/// workload's number of pods, or the reason why Petrel cannot count them.
-async fn owner(subject: &LiveTarget) -> Result<Option<(ObjectRef, Result<u32, String>)>, ClusterError> {
+/// Returns the workload that will replace the pod, such as its Deployment.
+async fn owner(subject: &LiveTarget) -> Result<Option<ObjectRef>, ClusterError> {
     let namespace = subject.reference.namespace.clone();
     let reference = |owner: &Value| ObjectRef {
         api_version: text(owner, "/apiVersion"),
@@ -132,11 +122,28 @@ async fn owner(subject: &LiveTarget) -> Result<Option<(ObjectRef, Result<u32, St
             Err(error) => return Err(error),
         }
     }
-    let siblings = match subject.cluster.get(&workload).await {
-        Ok(object) => Ok(pods_of(&subject.cluster, &workload, &object).await?.len() as u32),
-        Err(ClusterError::NotFound { .. }) => Ok(u32::from(is_live(&subject.object))),
-        Err(ClusterError::Forbidden { message }) => Err(message),
+    Ok(Some(workload))
+}
+
+/// Adds the workload's number of pods to the blast radius, or a warning if the number is unknown.
+async fn count_pods(
+    subject: &LiveTarget,
+    workload: &ObjectRef,
+    blast: &mut BlastRadius,
+) -> Result<(), ClusterError> {
+    let count = match subject.cluster.get(workload).await {
+        Ok(object) => pods_of(&subject.cluster, workload, &object).await?.len() as u32,
+        Err(ClusterError::NotFound { .. }) => u32::from(is_live(&subject.object)),
+        Err(ClusterError::Forbidden { message }) => {
+            blast.notes.push(format!("the number of pods of its workload is unknown: {message}"));
+            return Ok(());
+        }
         Err(error) => return Err(error),
     };
-    Ok(Some((workload, siblings)))
+    blast.of = count.max(1);
+    if count == 1 {
+        let ObjectRef { kind, name, .. } = workload;
+        blast.notes.push(format!("{} is the only pod of {kind} {name}", subject.words()));
+    }
+    Ok(())
 }

@@ -3,7 +3,7 @@
 
 use super::action::{PlanContext, PlanError, Result};
 use super::workload::LiveTarget;
-use super::{change, loss};
+use super::{change, loss, quota};
 use crate::cluster::ClusterError;
 use crate::objects::{configured, diff};
 use futures::TryFutureExt;
@@ -47,6 +47,9 @@ impl Draft {
         let blast = subject.blast().err_into::<PlanError>();
         let (mut blast, draft) = try_join(blast, Draft::new(subject, kind, change)).await?;
         subject.rollout_notes(&mut blast);
+        if draft.after["spec"]["template"] != *subject.template() {
+            quota::warn_of_surge(&subject.cluster, &draft.after, &mut blast).await;
+        }
         let (conditions, within_s) =
             (subject.rollout_conditions(Vec::new()), subject.rollout_within_s(blast.of));
         Ok(Draft { blast, conditions, within_s, ..draft })
@@ -73,7 +76,7 @@ impl Draft {
             PatchKind::Strategic => {
                 json!({"spec": change::strategic_patch(&self.after["spec"], &subject.object["spec"])})
             }
-            _ => change::merge_patch(&configured(&self.after), &configured(&subject.object)),
+            _ => change::undo_patch(&configured(&self.after), &configured(&subject.object)),
         };
         let patch = |body: Value| Step::Patch { object: subject.reference.clone(), kind: self.kind, body };
         Ok(Plan {

@@ -38,7 +38,7 @@ const DEFINITION: Definition = Definition {
         (&[Get, Patch], &[DEPLOYMENTS]),
         (&[Get], &[STATEFUL_SETS, DAEMON_SETS, REPLICA_SETS, JOBS, NAMESPACES]),
         (&[Get, List, Delete], &[PODS]),
-        (&[List], &[REPLICA_SETS, SERVICES, DISRUPTION_BUDGETS]),
+        (&[List], &[REPLICA_SETS, SERVICES, DISRUPTION_BUDGETS, QUOTAS]),
         (&[Get, List, Create, Patch, Delete], &[VIRTUAL_SERVICES]),
         (&[Get, Create, Delete], &[WEBHOOKS]),
     ],

@@ -81,7 +81,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     blast.facts.push(("Schedule".into(), format!("step {} of {}", index + 1, floors.last() + 1)));
     // Warn about the loss of volume claims, but demand no approval for it. A person already saw
     // this warning when they approved the schedule.
-    blast.notes.extend(super::loss::by_autoscaler(&subject.object));
+    let warning = super::loss::by_autoscaler(&subject.object, &mut blast);
+    blast.notes.extend(warning);
     let verify = Verify {
         conditions: conditions(&subject, &object, &then, &mut blast.notes).await?,
         within_s: subject.rollout_within_s(due),

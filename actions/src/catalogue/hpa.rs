@@ -121,7 +121,7 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
     let from = if found.hpa.is_some() { format!(" from {before}") } else { String::new() };
     let mut risk =
         if wanted.max < found.proposal.current.max.max(replicas) { Risk::Medium } else { Risk::Low };
-    if let Some(warning) = loss::by_autoscaler(&subject.object) {
+    if let Some(warning) = loss::by_autoscaler(&subject.object, &mut blast) {
         loss::demand_approval(warning, &mut blast);
         risk = Risk::High;
     }
@@ -346,7 +346,7 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
     plan.diff = diff(hpa, &after, true);
     plan.steps = vec![patch(body)];
     plan.undo = vec![patch(undo)];
-    if let Some(warning) = loss::by_autoscaler(&subject.object) {
+    if let Some(warning) = loss::by_autoscaler(&subject.object, &mut plan.blast) {
         loss::demand_approval(warning, &mut plan.blast);
         plan.risk = Risk::High;
     }

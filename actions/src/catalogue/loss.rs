@@ -16,19 +16,29 @@ pub fn warn(object: &ObjectRef, before: &Value, after: &Value, blast: &mut Blast
     if !after.is_null() && before["metadata"]["deletionTimestamp"].is_string() {
         blast.notes.push(format!("{kind} {name} is being deleted, so this change will be lost"));
     }
-    let lost = destroys(kind, before, after);
-    if let Some(what) = &lost {
-        demand_approval(format!("{kind} {name} {what}"), blast);
-    } else if let Some(what) = destroys(kind, after, before) {
-        blast.notes.push(format!("after an undo, {kind} {name} {what}"));
+    let (lost, is_undo) = match destroys(kind, before, after) {
+        None => (destroys(kind, after, before), true),
+        lost => (lost, false),
+    };
+    let Some(lost) = lost else { return false };
+    let when = if is_undo { "after an undo, " } else { "" };
+    let warning = match lost {
+        Loss::Claims(what) => data_loss(&format!("{when}{kind} {name} {what}"), blast),
+        Loss::Other(what) => format!("{when}{kind} {name} {what}"),
+    };
+    if is_undo {
+        blast.notes.push(warning);
+    } else {
+        demand_approval(warning, blast);
     }
-    lost.is_some()
+    !is_undo
 }
 
 /// Returns a warning if an autoscaler of this workload would cause the deletion of volume claims.
-pub fn by_autoscaler(workload: &Value) -> Option<String> {
+/// Also sets [`BlastRadius::data_loss`].
+pub fn by_autoscaler(workload: &Value, blast: &mut BlastRadius) -> Option<String> {
     deletes_claims(workload, "whenScaled")
-        .then(|| data_loss("when the HPA removes pods, the StatefulSet deletes their claims"))
+        .then(|| data_loss("when the HPA removes pods, the StatefulSet deletes their claims", blast))
 }
 
 /// Adds a warning that a person must read before the change runs.
@@ -37,31 +47,37 @@ pub fn demand_approval(warning: String, blast: &mut BlastRadius) {
     blast.with_person = Some(warning);
 }
 
-const WITH_DATA: &str = ", with all their data";
-
-/// Returns a warning about deleted volume claims, which [`check_temporary`] recognises by its
-/// ending. So the check works wherever the warning is copied, such as into the plan of a runbook.
-fn data_loss(what: &str) -> String {
-    format!("{what}{WITH_DATA}")
+/// Records that a plan deletes volume claims. Returns the warning for people.
+fn data_loss(what: &str, blast: &mut BlastRadius) -> String {
+    let warning = format!("{what}, with all their data");
+    blast.data_loss.get_or_insert_with(|| warning.clone());
+    warning
 }
 
 /// Fails if a change or its undo deletes volume claims, because the data would not come back.
 pub fn check_temporary(blast: &BlastRadius) -> Result<(), String> {
-    match blast.notes.iter().find(|note| note.ends_with(WITH_DATA)) {
+    match &blast.data_loss {
         Some(warning) => Err(format!("this change cannot be temporary: {warning}")),
         None => Ok(()),
     }
 }
 
-fn destroys(kind: &str, before: &Value, after: &Value) -> Option<String> {
+/// What a change destroys. The text follows the name of the object in a warning.
+enum Loss {
+    /// Volume claims and their data.
+    Claims(String),
+    Other(&'static str),
+}
+
+fn destroys(kind: &str, before: &Value, after: &Value) -> Option<Loss> {
     match kind {
         _ if before.is_null() => None,
-        "StatefulSet" => claims(before, after),
+        "StatefulSet" => claims(before, after).map(Loss::Claims),
         // A JSON object in `taints` is a runbook's formula, whose value is unknown until the step
         // runs. Only an undo starts from a formula, and restoring the old taints needs no warning.
         "Node" if before["spec"]["taints"].is_object() => None,
         "Node" if after["spec"]["taints"].is_object() => {
-            any_text(&after["spec"]["taints"], |text| text == "NoExecute").then(|| EVICTS.to_string())
+            any_text(&after["spec"]["taints"], |text| text == "NoExecute").then_some(Loss::Other(EVICTS))
         }
         "Node" => {
             let evicts = |taint: &&Value| taint["effect"] == "NoExecute";
@@ -69,12 +85,12 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<String> {
             let is_new = |new: &Value| {
                 !known.clone().any(|old| old["key"] == new["key"] && old["value"] == new["value"])
             };
-            items(&after["spec"]["taints"]).filter(evicts).any(is_new).then(|| EVICTS.to_string())
+            items(&after["spec"]["taints"]).filter(evicts).any(is_new).then_some(Loss::Other(EVICTS))
         }
         "PersistentVolume" => {
             let deletes = |volume: &Value| volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete";
             (before["status"]["phase"] == "Released" && !deletes(before) && deletes(after))
-                .then(|| "is deleted with its disk, because it has no claim".to_string())
+                .then_some(Loss::Other("is deleted with its disk, because it has no claim"))
         }
         _ => None,
     }
@@ -83,7 +99,7 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<String> {
 /// Describes the volume claims that a StatefulSet deletes because of its retention policy.
 fn claims(before: &Value, after: &Value) -> Option<String> {
     if after.is_null() {
-        return deletes_claims(before, "whenDeleted").then(|| data_loss("deletes its volume claims"));
+        return deletes_claims(before, "whenDeleted").then(|| "deletes its volume claims".to_string());
     }
     if !deletes_claims(after, "whenScaled") {
         return None;
@@ -91,7 +107,7 @@ fn claims(before: &Value, after: &Value) -> Option<String> {
     // If `replicas` is an object, it is a runbook's formula, whose value is unknown until the step
     // runs. Assume that it may remove pods.
     if after["spec"]["replicas"].is_object() && after["spec"]["replicas"] != before["spec"]["replicas"] {
-        return Some(data_loss("deletes the volume claims of any pods that it removes"));
+        return Some("deletes the volume claims of any pods that it removes".into());
     }
     let ordinals = |set: &Value| {
         let first = set["spec"]["ordinals"]["start"].as_u64().unwrap_or(0);
@@ -100,7 +116,7 @@ fn claims(before: &Value, after: &Value) -> Option<String> {
     let ((first, end), (new_first, new_end)) = (ordinals(before), ordinals(after));
     let kept = end.min(new_end).saturating_sub(first.max(new_first));
     let removed = end - first - kept;
-    (removed > 0).then(|| data_loss(&format!("deletes the volume claims of {}", pods(removed as u32))))
+    (removed > 0).then(|| format!("deletes the volume claims of {}", pods(removed as u32)))
 }
 
 fn deletes_claims(set: &Value, when: &str) -> bool {
@@ -143,9 +159,9 @@ mod tests {
         assert_eq!(blast("StatefulSet", &set(3, 0, scaled), &set(3, 0, scaled)), BlastRadius::default());
         assert_eq!(blast("StatefulSet", &set(3, 0, scaled), &Value::Null), BlastRadius::default());
         for (when, may_be_temporary) in [(scaled, false), (deleted, true)] {
-            let notes = Vec::from_iter(by_autoscaler(&set(3, 0, when)));
-            assert_eq!(notes.is_empty(), may_be_temporary);
-            let blast = BlastRadius { notes, ..BlastRadius::default() };
+            let notes = vec!["a webhook keeps backups, with all their data".to_string()];
+            let mut blast = BlastRadius { notes, ..BlastRadius::default() };
+            assert_eq!(by_autoscaler(&set(3, 0, when), &mut blast).is_none(), may_be_temporary);
             assert_eq!(check_temporary(&blast).is_ok(), may_be_temporary);
         }
     }

@@ -33,6 +33,7 @@ mod pause;
 mod prelude;
 mod previous_release;
 mod proposed;
+mod quota;
 mod restart;
 mod restore;
 mod rollback;

@@ -22,6 +22,7 @@ const RESUME: Definition = Definition {
     targets: Targets { kinds: &["Deployment"], refusal: "cannot be paused or resumed", many: false },
     parameters: &[],
     example: "resume deploy/checkout -n shop -c prod-eu --why \"fixed\"",
+    rights: &[(&[Get, Patch], &[DEPLOYMENTS]), (&[List], &[PODS, REPLICA_SETS, DISRUPTION_BUDGETS, QUOTAS])],
     ..PAUSE
 };
 
@@ -91,6 +92,7 @@ async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
             ),
         );
         blast.notes.extend(subject.harm_of_rollout());
+        super::quota::warn_of_surge(&subject.cluster, &subject.object, &mut blast).await;
     }
     let draft = Draft {
         summary: format!("resume rollouts of {}", subject.words()),

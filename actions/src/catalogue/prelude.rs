@@ -8,7 +8,7 @@ pub(super) use super::temporary::{TEMPORARY, temporary};
 pub(super) use super::workload::{LiveTarget, ROLLOUT, pods};
 pub(super) use crate::cluster::Verb::{Create, Delete, Get, List, Patch};
 pub(super) use crate::cluster::{
-    AUTOSCALERS, DAEMON_SETS, DEPLOYMENTS, DISRUPTION_BUDGETS, PODS, REPLICA_SETS, STATEFUL_SETS,
+    AUTOSCALERS, DAEMON_SETS, DEPLOYMENTS, DISRUPTION_BUDGETS, PODS, QUOTAS, REPLICA_SETS, STATEFUL_SETS,
 };
 pub(super) use crate::objects::{Named, WORKLOADS};
 pub(super) use futures::future::BoxFuture;

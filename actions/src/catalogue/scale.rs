@@ -1,13 +1,20 @@
 //! `scale` sets or changes the number of replicas.
 
-use super::{free_capacity::FreeCapacity, prelude::*, workload::budgets};
+use super::{free_capacity::FreeCapacity, prelude::*, quota, workload::budgets};
 use crate::cluster::{ClusterError, NODES};
-use crate::objects::in_trouble;
+use crate::json::{has_condition, items};
+use crate::objects::{container_statuses, in_trouble};
 use futures::{
     TryFutureExt,
     future::{try_join, try_join3},
 };
+use jiff::{SignedDuration, Timestamp};
 use ledger::PodChange;
+
+/// A pod that is not ready for this long counts as failing.
+const STARTS_WITHIN: SignedDuration = SignedDuration::from_mins(2);
+/// The kubelet ends the backoff of a container that runs for this long.
+const RECOVERS_AFTER: SignedDuration = SignedDuration::from_mins(10);
 
 pub struct Scale;
 
@@ -34,7 +41,7 @@ const DEFINITION: Definition = Definition {
     risk: Risk::Medium,
     rights: &[
         (&[Get, Patch], &[DEPLOYMENTS, STATEFUL_SETS]),
-        (&[List], &[PODS, NODES, REPLICA_SETS, DISRUPTION_BUDGETS, AUTOSCALERS]),
+        (&[List], &[PODS, NODES, REPLICA_SETS, DISRUPTION_BUDGETS, AUTOSCALERS, QUOTAS]),
     ],
 };
 
@@ -95,12 +102,17 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     let change = json!({"spec": {"replicas": wanted}});
     let dry_run = Draft::new(&subject, PatchKind::Merge, change);
-    let impact = impact(&subject, now, wanted).err_into::<PlanError>();
+    let impact = impact(&subject, now, wanted, context.at).err_into::<PlanError>();
     let ((blast, risk), draft) = try_join(impact, dry_run).await?;
-    let mut conditions = vec![Condition::Replicas { object: subject.reference.clone(), count: wanted }];
-    if wanted > 0 {
-        conditions.push(Condition::NotCrashLooping { object: subject.reference.clone() });
-    }
+    let object = subject.reference.clone();
+    let replicas = Condition::Replicas { object: object.clone(), count: wanted };
+    let conditions = if blast.was_failing {
+        vec![Condition::Field { object, pointer: "/spec/replicas".into(), equals: wanted.into() }]
+    } else if wanted > 0 {
+        vec![replicas, Condition::NotCrashLooping { object }]
+    } else {
+        vec![replicas]
+    };
     let draft = Draft {
         summary: format!("scale {} from {now} to {}", subject.words(), replica_count(wanted)),
         about_replicas: true,
@@ -113,7 +125,12 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     temporary(context, draft.plan(context, &subject)?).await
 }
 
-async fn impact(subject: &LiveTarget, now: u32, wanted: u32) -> Result<(BlastRadius, Risk), ClusterError> {
+async fn impact(
+    subject: &LiveTarget,
+    now: u32,
+    wanted: u32,
+    at: Timestamp,
+) -> Result<(BlastRadius, Risk), ClusterError> {
     let change = if wanted > now { PodChange::Added } else { PodChange::Removed };
     let mut blast = BlastRadius { pods: wanted.abs_diff(now), of: now, change, ..BlastRadius::default() };
     let namespace = subject.reference.namespace.as_deref();
@@ -128,17 +145,26 @@ async fn impact(subject: &LiveTarget, now: u32, wanted: u32) -> Result<(BlastRad
         let like = pods.first().map_or(&subject.template()["spec"], |pod| &pod["spec"]);
         let room = FreeCapacity::on(&subject.cluster, like, blast.pods).await;
         blast.notes.extend(shortage(&room, blast.pods));
+        let quotas = quota::shortages(&subject.cluster, &subject.object, like, blast.pods).await;
+        blast.notes.extend(quotas);
         risk_of_more(now, wanted, &room)
     };
-    let failing = pods.iter().filter(|pod| in_trouble(pod)).count();
+    let failing = pods.iter().filter(|pod| is_failing(pod, at)).count();
+    let is_ordered = subject.object["spec"]["podManagementPolicy"] == "OrderedReady";
     if wanted == 0 {
         blast.notes.push(super::apply::NO_REPLICA.into());
-    } else if failing > 0 {
+    }
+    // Failing pods do not delay scaling to 0, except in a StatefulSet that stops its pods in order.
+    if failing > 0 && (wanted > 0 || is_ordered) {
         blast.was_failing = true;
         blast.notes.push(format!(
-            "pods are already failing ({failing} of {}); if they still fail after the scaling, Petrel undoes it",
+            "pods are already failing ({failing} of {}); Petrel only checks that the replicas are set, \
+             not that pods are ready",
             pods.len()
         ));
+        if is_ordered {
+            blast.notes.push("a StatefulSet may add or remove no pods until the others are ready".into());
+        }
     }
     blast.notes.extend(autoscalers.unknown);
     for (name, least, most) in autoscalers.items {
@@ -157,6 +183,21 @@ async fn impact(subject: &LiveTarget, now: u32, wanted: u32) -> Result<(BlastRad
         blast.notes.push(format!("{wanted} replicas are {} times the current number", wanted / now));
     }
     Ok((blast, risk))
+}
+
+/// Returns true if a pod crash-loops, cannot start, or stays unready. A crash loop also counts
+/// while the container runs. Otherwise the plan's verification and digest would change with each
+/// restart.
+fn is_failing(pod: &Value, at: Timestamp) -> bool {
+    let age = |time: &Value| Some(at.duration_since(time.as_str()?.parse::<Timestamp>().ok()?));
+    let crashes = container_statuses(pod).any(|status| {
+        let ended = age(&status["lastState"]["terminated"]["finishedAt"]);
+        status["restartCount"].as_i64() >= Some(2) && ended.is_some_and(|age| age < RECOVERS_AFTER)
+    });
+    let ready = items(&pod["status"]["conditions"]).find(|condition| condition["type"] == "Ready");
+    let since = ready.map_or(&pod["metadata"]["creationTimestamp"], |ready| &ready["lastTransitionTime"]);
+    let is_late = !has_condition(pod, "Ready") && age(since).is_some_and(|age| age >= STARTS_WITHIN);
+    pod["metadata"]["deletionTimestamp"].is_null() && (in_trouble(pod) || crashes || is_late)
 }
 
 fn shortage(room: &FreeCapacity, added: u32) -> Option<String> {
@@ -216,6 +257,17 @@ mod tests {
         ] {
             assert_eq!(risk_of_more(now, wanted, &room), risk, "{now} to {wanted}, {room:?}");
         }
+    }
+
+    #[test]
+    fn a_pod_is_failing_between_its_crashes_and_if_it_stays_unready() {
+        let failing =
+            |status: Value| is_failing(&json!({"status": status}), "2026-12-24T12:00:00Z".parse().unwrap());
+        let crashed = |at: &str| json!({"containerStatuses": [{"restartCount": 5, "lastState": {"terminated": {"finishedAt": at}}}]});
+        let unready = |at: &str| json!({"conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": at}]});
+        let (recent, old) = ("2026-12-24T11:59:00Z", "2026-12-24T11:00:00Z");
+        assert!(failing(crashed(recent)) && !failing(crashed(old)));
+        assert!(failing(unready(old)) && !failing(unready(recent)));
     }
 
     #[test]

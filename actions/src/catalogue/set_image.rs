@@ -105,6 +105,13 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     if words.is_empty() {
         return Err(PlanError::Nothing(format!("{} already runs these images", subject.words())));
     }
+    // The API server sorts containers like the patch, so the patch must keep their current order.
+    for entries in lists.values_mut().filter_map(Value::as_array_mut) {
+        entries.sort_by_key(|entry| {
+            let name = entry["name"].as_str().unwrap_or_default();
+            find_container(&subject, name).ok().map(|(_, index, _)| index)
+        });
+    }
     let change = json!({"spec": {"template": {"spec": lists}}});
     let mut draft = Draft::rollout(&subject, PatchKind::Strategic, change).await?;
     draft.blast.notes.extend(notes);

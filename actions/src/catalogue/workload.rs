@@ -2,8 +2,8 @@
 
 use super::action::{PlanContext, PlanError};
 use crate::cluster::{
-    CONTROLLER_REVISIONS, Cluster, ClusterError, DISRUPTION_BUDGETS, NODES, PODS, REPLICA_SETS, RbacResource,
-    Readable,
+    CONTROLLER_REVISIONS, Cluster, ClusterError, DISRUPTION_BUDGETS, NODES, PODS, QUOTAS, REPLICA_SETS,
+    RbacResource, Readable,
 };
 use crate::json::items;
 use crate::objects::{Selector, WORKLOADS, pods_of, text};
@@ -12,7 +12,8 @@ use ledger::{BlastRadius, Condition, ObjectRef, PatchKind, Plan, Target};
 use serde_json::Value;
 
 /// The kinds that Petrel lists to plan and watch a rollout.
-pub const ROLLOUT: &[RbacResource] = &[PODS, NODES, REPLICA_SETS, CONTROLLER_REVISIONS, DISRUPTION_BUDGETS];
+pub const ROLLOUT: &[RbacResource] =
+    &[PODS, NODES, REPLICA_SETS, CONTROLLER_REVISIONS, DISRUPTION_BUDGETS, QUOTAS];
 /// Maximum number of objects of one kind that are read in a namespace.
 const MAX_OBJECTS: u32 = 5_000;
 /// Default of `progressDeadlineSeconds` in Deployments.

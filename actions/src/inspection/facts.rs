@@ -178,8 +178,8 @@ async fn unapproved(cluster: &Cluster, ledger: Option<&Ledger>) -> Result<Vec<Va
     let Some(ledger) = ledger else { return Ok(Vec::new()) };
     let filter = DriftFilter { clusters: vec![cluster.name().into()], ..DriftFilter::default() };
     let object = |drift: Drift| {
-        let ObjectVersion { kind, namespace, name, manager, changes, .. } = drift.newest;
-        let change = format!("{manager}: {}", changes.join("; "));
+        let ObjectVersion { kind, namespace, name, manager, .. } = &drift.newest;
+        let change = format!("{manager}: {}", drift.newest.summary());
         json!({"kind": kind, "metadata": {"name": name, "namespace": namespace}, "change": change})
     };
     let found = ledger.drift(&filter).await.map_err(|error| error.to_string())?;

@@ -4,11 +4,11 @@
 use super::mask::mask;
 use super::secrets::{Secrets, free_texts};
 use crate::compute::compute;
-use crate::secret::{HIDDEN, may_run};
+use crate::secret::{HIDDEN, may_run, placeholder_prefix};
 use regex::{Captures, Regex};
 use serde_json::{Map, Value, json};
 use similar::{Algorithm, TextDiff, capture_diff_slices};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::LazyLock;
 
 /// Shown in a diff instead of the new value of a secret.
@@ -56,8 +56,8 @@ pub fn to_approve(value: &Value) -> Value {
 }
 
 fn unified(before: Option<&Value>, after: Option<&Value>, copies: &Secrets) -> String {
-    let all = json!([before, after]).to_string();
-    compute(all.len(), || without_gaps(&compare(before, after, copies, &all)))
+    let bytes = json!([before, after]).to_string().len();
+    compute(bytes, || without_gaps(&compare(before, after, copies)))
 }
 
 /// Writes `[400 spaces]` instead of a long gap in a line.
@@ -70,10 +70,9 @@ fn without_gaps(diff: &str) -> String {
 }
 
 /// Compares two objects as YAML. Secrets are hidden, but a changed secret appears as a changed
-/// line. `all` is the text of both objects, which the placeholders for secrets must not occur in.
-fn compare(before: Option<&Value>, after: Option<&Value>, copies: &Secrets, all: &str) -> String {
-    let is_unused = |mark: &String| !all.contains(mark);
-    let mark = (0..).map(|number| format!("(hidden {number}.")).find(is_unused).unwrap_or_default();
+/// line.
+fn compare(before: Option<&Value>, after: Option<&Value>, copies: &Secrets) -> String {
+    let mark = placeholder_prefix();
     let mut secrets = Vec::new();
     let [old, mut new] = [before, after].map(|object| Some(marked(object?, copies, &mark, &mut secrets)));
     if let (Some(before), Some(after), Some(old), Some(new)) = (before, after, &old, &mut new) {
@@ -146,8 +145,10 @@ fn keep_hidden(before: &Value, old: &Value, after: &Value, new: &mut Value) {
             }
         }
         (Value::Array(before), Value::Array(after), Value::Array(new)) => {
+            let positions = unique_positions(after);
             for (at, (before, old)) in before.iter().zip(old.as_array().into_iter().flatten()).enumerate() {
-                for partner in partners(old, after).chain([at]).collect::<BTreeSet<_>>() {
+                let partners = identifiers(old).filter_map(|field| *positions.get(&field)?);
+                for partner in partners.chain([at]).collect::<BTreeSet<_>>() {
                     if let Some((after, new)) = after.get(partner).zip(new.get_mut(partner)) {
                         keep_hidden(before, old, after, new);
                     }
@@ -158,15 +159,21 @@ fn keep_hidden(before: &Value, old: &Value, after: &Value, new: &mut Value) {
     }
 }
 
-/// Finds the positions to which the list item `old` may have moved. Matches items by a visible
-/// value that is unique in the list, so that one dry run can test only a few guesses of a secret.
-fn partners<'a>(old: &'a Value, items: &'a [Value]) -> impl Iterator<Item = usize> + 'a {
-    let keys =
-        old.as_object().into_iter().flatten().filter(|(_, value)| value.is_string() || value.is_number());
-    keys.filter_map(|(name, value)| {
-        let mut same = (0..items.len()).filter(|at| items[*at][name] == *value);
-        same.next().filter(|_| same.next().is_none())
-    })
+/// Maps each identifier to the position of its list item, or to `None` if several items have it.
+/// Only unique identifiers match moved items, so that a dry run can test few guesses of a secret.
+fn unique_positions(items: &[Value]) -> HashMap<(&String, &Value), Option<usize>> {
+    let mut positions = HashMap::new();
+    for (at, item) in items.iter().enumerate() {
+        for field in identifiers(item) {
+            positions.entry(field).and_modify(|position| *position = None).or_insert(Some(at));
+        }
+    }
+    positions
+}
+
+/// Returns the fields that can identify a list item after it has moved.
+fn identifiers(item: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    item.as_object().into_iter().flatten().filter(|(_, value)| value.is_string() || value.is_number())
 }
 
 /// An object as lines of YAML, apart from its secrets.
@@ -266,6 +273,7 @@ fn clean_annotations(metadata: &mut Map<String, Value>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::secret::growth::assert_linear;
 
     #[test]
     fn a_secret_stays_hidden_if_its_item_moves_and_gets_another_name() {
@@ -391,12 +399,15 @@ mod tests {
 
     #[test]
     fn many_secrets_take_linear_time() {
-        let began = std::time::Instant::now();
-        let pins = |end: &str| (0..100_000).map(|pin| format!("pin: {pin}{end}")).collect::<String>();
-        let map = |text: String| json!({"kind": "ConfigMap", "data": {"a": text}});
-        let shown = diff(&map(pins("1\n")), &map(pins("2\n")), true);
-        assert_eq!(shown.matches("(hidden, changed)").count(), 100_000);
-        // If the diff needed quadratic time, this test would take minutes.
-        assert!(began.elapsed().as_secs() < 30);
+        assert_linear("lines", 200, |count| {
+            let pins = |end: &str| (0..count).map(|pin| format!("pin: {pin}{end}")).collect::<String>();
+            let map = |text: String| json!({"kind": "ConfigMap", "data": {"a": text}});
+            let shown = diff(&map(pins("1\n")), &map(pins("2\n")), true);
+            assert_eq!(shown.matches("(hidden, changed)").count(), count);
+        });
+        assert_linear("list items", 200, |count| {
+            let list = |pin: &str| (0..count).map(|id| json!({"id": id, "pin": pin})).collect::<Value>();
+            keep_hidden(&list("1"), &list(HIDDEN), &list("1"), &mut list("1"));
+        });
     }
 }

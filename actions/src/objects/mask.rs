@@ -1,10 +1,12 @@
 //! Hides secrets in objects (G12), by the same rules as `crate::secret` does in text.
 
 use crate::secret::{
-    CommandParser, HIDDEN, ends_in_secret, find, is_no_secret, is_program, is_secret_below, is_secret_field,
-    is_secret_name, is_secret_option, mixes_references, replace, secret_parts,
+    CommandParser, HIDDEN, MAX_NAME_BYTES, Replacer, ends_in_secret, find, is_no_secret, is_program,
+    is_secret_below, is_secret_field, is_secret_name, is_secret_option, merged, mixes_references, replace,
+    replace_in_json, secret_parts,
 };
 use serde_json::{Map, Value};
+use std::ops::Range;
 
 /// Returns a copy of the object without secrets.
 pub fn masked(object: &Value) -> Value {
@@ -48,6 +50,10 @@ pub(super) type Hidden<'a> = &'a mut dyn FnMut(&str) -> String;
 /// Replaces each secret by the result of `hidden`.
 /// Changes only strings, and numbers with a secret name, such as a PIN.
 pub fn mask(value: &mut Value, hidden: Hidden<'_>) {
+    mask_value(value, &mut |secret, _| hidden(secret));
+}
+
+fn mask_value(value: &mut Value, hidden: Replacer<'_>) {
     match value {
         Value::String(text) => mask_text(text, hidden),
         Value::Array(items) => ListMasker::default().mask(items, hidden),
@@ -73,13 +79,15 @@ pub fn mask(value: &mut Value, hidden: Hidden<'_>) {
             }
             for (key, field) in fields {
                 match key.as_str() {
+                    // Masking these lists again would double the time with each level of nesting.
+                    "command" | "args" if field.is_array() => {}
                     // Image references contain no secrets, and approvers must see them.
                     "image" if field.is_string() => {}
                     // NGINX routes traffic with `action: {pass: upstream}`, which is no password.
                     "action" if field["pass"].is_string() && field.as_object().map(Map::len) == Some(1) => {
-                        mask(&mut field["pass"], hidden);
+                        mask_value(&mut field["pass"], hidden);
                     }
-                    "value" if has_secret_name => hide_texts(field, &mut |text| named(text, hidden)),
+                    "value" if has_secret_name => hide_texts(field, &mut |text, _| named(text, hidden)),
                     "data" | "stringData" if is_secret => hide_texts(field, hidden),
                     "body" if is_secret => {
                         for data in ["data", "stringData"] {
@@ -89,12 +97,14 @@ pub fn mask(value: &mut Value, hidden: Hidden<'_>) {
                         operations
                             .filter_map(|operation| operation.get_mut("value"))
                             .for_each(|value| hide_texts(value, hidden));
-                        mask(field, hidden);
+                        mask_value(field, hidden);
                     }
                     name if is_secret_field(name) || is_short_name(name) || name == "auth" => {
-                        mask_below(name, field, hidden);
+                        // Only the last words of a name decide which values below it are secret.
+                        let start = name.ceil_char_boundary(name.len().saturating_sub(MAX_NAME_BYTES));
+                        mask_below(&name[start..], field, hidden);
                     }
-                    _ => mask(field, hidden),
+                    _ => mask_value(field, hidden),
                 }
             }
         }
@@ -110,10 +120,11 @@ fn is_short_name(name: &str) -> bool {
 
 /// Hides the value of a field with a secret name. Objects such as `secretKeyRef` only refer to a
 /// secret, so most of their fields stay visible.
-fn mask_below(name: &str, value: &mut Value, hidden: Hidden<'_>) {
+fn mask_below(name: &str, value: &mut Value, hidden: Replacer<'_>) {
     match value {
         Value::Number(number) if ends_in_secret(name) && !is_count(name) => {
-            *value = hidden(&number.to_string()).into();
+            let digits = number.to_string();
+            *value = hidden(&digits, digits.len()).into();
         }
         // Mask list items under the singular name: an item of `tokens` counts as a `token`.
         Value::Array(items) => {
@@ -121,23 +132,23 @@ fn mask_below(name: &str, value: &mut Value, hidden: Hidden<'_>) {
         }
         Value::Object(_) if mixes_references(name) => {
             mask_leaves(name, value, hidden);
-            mask(value, hidden);
+            mask_value(value, hidden);
         }
         Value::Object(fields) => {
             for (_, value) in fields.iter_mut().filter(|(field, _)| is_secret_below(name, field)) {
                 match value {
                     Value::Number(_) => mask_below(name, value, hidden),
-                    value => hide_texts(value, &mut |text| named(text, hidden)),
+                    value => hide_texts(value, &mut |text, _| named(text, hidden)),
                 }
             }
-            mask(value, hidden);
+            mask_value(value, hidden);
         }
-        _ => hide_texts(value, &mut |text| named(text, hidden)),
+        _ => hide_texts(value, &mut |text, _| named(text, hidden)),
     }
 }
 
 /// Hides the values at any depth below `name`, except for references such as `{name: db, key: a}`.
-fn mask_leaves(name: &str, value: &mut Value, hidden: Hidden<'_>) {
+fn mask_leaves(name: &str, value: &mut Value, hidden: Replacer<'_>) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(|item| mask_leaves(name, item, hidden)),
         Value::Object(fields) => {
@@ -167,23 +178,20 @@ fn is_secret_path(path: &str) -> bool {
 }
 
 /// Hides secrets in a text. The text can contain a JSON object, as in `last-applied-configuration`.
-fn mask_text(text: &mut String, hidden: Hidden<'_>) {
-    if text.starts_with(['{', '['])
-        && let Ok(inner) = serde_json::from_str::<Value>(text)
-    {
-        let mut masked = inner.clone();
-        mask(&mut masked, hidden);
-        if masked != inner {
-            *text = masked.to_string();
-        }
-    } else {
-        *text = replace(text, &find(text), hidden);
-    }
+fn mask_text(text: &mut String, hidden: Replacer<'_>) {
+    *text = match replace_in_json(text, mask_value, hidden) {
+        Some(shown) => shown,
+        None => replace_spans(text, &find(text), hidden),
+    };
+}
+
+fn replace_spans(text: &str, secrets: &[Range<usize>], hidden: Replacer<'_>) -> String {
+    replace(text, secrets, &mut |secret| hidden(secret, secret.len()))
 }
 
 /// Hides the value of a field with a secret name. Shell commands in the value stay visible.
-fn named(value: &str, hidden: Hidden<'_>) -> String {
-    replace(value, &secret_parts(value), hidden)
+fn named(value: &str, hidden: Replacer<'_>) -> String {
+    replace_spans(value, &secret_parts(value), hidden)
 }
 
 /// Hides secrets in a list of strings, which can be the words of a command.
@@ -195,20 +203,26 @@ struct ListMasker {
 }
 
 impl ListMasker {
-    fn mask(&mut self, items: &mut [Value], hidden: Hidden<'_>) {
+    fn mask(&mut self, items: &mut [Value], hidden: Replacer<'_>) {
         for item in items {
             let Value::String(word) = item else {
-                mask(item, hidden);
+                mask_value(item, hidden);
                 continue;
             };
             // A program name without arguments looks like a password. Prefix it with `exec`, so
             // that `hidden` recognises the command and can warn approvers.
-            let hidden = &mut |secret: &str| match is_program(secret) {
-                true => hidden(&format!("exec {secret}")),
-                false => hidden(secret),
+            let hidden = &mut |secret: &str, length: usize| match is_program(secret) {
+                true => hidden(&format!("exec {secret}"), length),
+                false => hidden(secret, length),
             };
             match self.command.password_in(word).or_else(|| secret_in(word, &mut self.option)) {
-                Some(at) => *word = format!("{}{}", &word[..at], named(&word[at..], hidden)),
+                Some(at) => {
+                    // The word can contain another secret, such as a token as a user name.
+                    let parts = secret_parts(&word[at..]).into_iter();
+                    let parts = parts.map(|part| at + part.start..at + part.end).chain(find(word));
+                    let secrets = merged(parts.collect());
+                    *word = replace_spans(word, &secrets, hidden);
+                }
                 None => mask_text(word, hidden),
             }
         }
@@ -235,10 +249,10 @@ fn secret_in(word: &str, option: &mut Option<String>) -> Option<usize> {
 }
 
 /// Hides every string in a JSON value.
-fn hide_texts(value: &mut Value, hidden: Hidden<'_>) {
+fn hide_texts(value: &mut Value, hidden: Replacer<'_>) {
     match value {
         Value::String(text) if is_no_secret(text) => {}
-        Value::String(text) => *text = hidden(text),
+        Value::String(text) => *text = hidden(text, text.len()),
         Value::Array(items) => items.iter_mut().for_each(|item| hide_texts(item, hidden)),
         Value::Object(fields) => fields.values_mut().for_each(|field| hide_texts(field, hidden)),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
@@ -248,6 +262,7 @@ fn hide_texts(value: &mut Value, hidden: Hidden<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::secret::growth::assert_linear;
     use proptest::prelude::*;
     use serde_json::json;
 
@@ -397,6 +412,41 @@ mod tests {
     fn a_secret_can_be_a_number() {
         let values = |pin: Value| json!({"pin": pin, "passwords": {"ann": pin}, "tokens": {"used": 9}, "maxTokens": 4096, "key": 1, "tokenTtl": 60});
         assert_eq!(masked(values(1234.into())), values("(hidden)".into()));
+    }
+
+    #[test]
+    fn only_the_secrets_of_a_json_text_are_replaced() {
+        for text in [
+            r#"{"a": "$(reboot)", "a": "\u0061\/", "n": 1.0e0}"#,
+            r#"{"z": "\u0027\u0000", "a": [ 1.50, null, {} ]}"#,
+            r#"{"a":"$(reboot)","a":"b","password":"SECRET"}"#,
+            r#"{"password":"SECRET","password":"SECRET"}"#,
+            r#"{"z": "\u0027", "pass": "SECRET", "n": 1e3}"#,
+            r#"["\ud83d\ude00 ä\/ token=SECRET \u0026\n pin=SECRET \u003e", "redis-cli", "-a", "SECRET"]"#,
+            r#"{"a": "{ \"z\": \"\\u0061\", \"pass\": \"SECRET\" }"}"#,
+        ] {
+            let command = |secret: &str| json!({"args": ["sh", "-c", text.replace("SECRET", secret)]});
+            assert_eq!(masked(command("hunter2")), command(HIDDEN));
+        }
+        let nested = |secret: &str, pin: &str| {
+            json!(json!([format!(r#"{{"pass": "{secret}", "pin": {pin}}}"#)]).to_string())
+        };
+        assert_eq!(masked(nested(r#"a\u0026\"b"#, "1234")), nested(HIDDEN, HIDDEN));
+    }
+
+    #[test]
+    fn hostile_objects_take_linear_time() {
+        assert_linear("nested arguments", 2, |depth| {
+            // `json!` would copy the inner value at each level, which takes quadratic time.
+            masked((0..depth).fold(json!("a"), |inner, _| Value::from_iter([("args", vec![inner])])))
+        });
+        assert_linear("a long name", 100, |count| {
+            let name = "a".repeat(3 * count) + "_pin";
+            masked(json!({name: vec![1; count]}))
+        });
+        let quoted = |inner: String| inner.replace('\\', r"\u005c").replace('"', r"\u0022");
+        let deep = (0..8).fold("[]".to_string(), |inner, _| format!(r#"["{}"]"#, quoted(inner)));
+        assert_eq!(replace_in_json(&deep, mask_value, &mut |_, _| String::new()), None);
     }
 
     /// Generates places in an object that can contain a secret.

@@ -27,8 +27,8 @@ pub(crate) use events::{cluster_event, event_time, event_times, events_about, wa
 pub(crate) use ledger::Quantity;
 pub(crate) use mask::mask_object;
 pub(crate) use pods::{
-    amount, belongs_to, controller, is_live, node_access, pod_selector, pods_of, pods_to_move, pods_with,
-    quantity, requests, service_accounts, text,
+    amount, belongs_to, controller, is_live, limits, node_access, pod_selector, pods_of, pods_to_move,
+    pods_with, quantity, requests, service_accounts, share_of, text,
 };
 pub(crate) use redact::redact;
 pub(crate) use revisions::{PodRevision, canonical, revision_number, revisions};

@@ -124,10 +124,20 @@ pub fn belongs_to(pod: &Value, workload: &ObjectRef, object: &Value) -> bool {
 /// The result is the sum of all containers, or the largest init container if that is more.
 /// Includes the runtime's overhead. Sidecars count as containers.
 pub fn requests(pod_spec: &Value) -> BTreeMap<String, i128> {
+    total(pod_spec, "requests")
+}
+
+/// Returns the limits of a pod, in thousandths of a unit. Adds them up like [`requests`].
+pub fn limits(pod_spec: &Value) -> BTreeMap<String, i128> {
+    total(pod_spec, "limits")
+}
+
+/// Adds up a pod's resources. `field` is `requests` or `limits`.
+fn total(pod_spec: &Value, field: &str) -> BTreeMap<String, i128> {
     let each = |list: &str, stays: bool| {
         items(&pod_spec[list])
             .filter(move |container| (container["restartPolicy"] == "Always") == stays)
-            .map(|container| amounts(&container["resources"]["requests"]))
+            .map(|container| amounts(&container["resources"][field]))
     };
     let mut together: BTreeMap<String, i128> = BTreeMap::new();
     for container in each("containers", false).chain(each("initContainers", true)) {
@@ -141,8 +151,8 @@ pub fn requests(pod_spec: &Value) -> BTreeMap<String, i128> {
             *most = amount.max(*most);
         }
     }
-    // Requests of the whole pod replace the requests of its containers.
-    together.extend(amounts(&pod_spec["resources"]["requests"]));
+    // Resources of the whole pod replace the resources of its containers.
+    together.extend(amounts(&pod_spec["resources"][field]));
     for (resource, amount) in amounts(&pod_spec["overhead"]) {
         *together.entry(resource).or_default() += amount;
     }
@@ -165,6 +175,14 @@ pub fn quantity(value: &Value) -> Option<Quantity> {
         Value::String(text) => text.parse().ok(),
         Value::Number(number) => number.to_string().parse().ok(),
         _ => None,
+    }
+}
+
+/// Reads a number of pods, such as `2`, or `25%` of `all`. Rounds up.
+pub fn share_of(value: &Value, all: i64) -> Option<i64> {
+    match value {
+        Value::String(share) => Some((all * share.trim_end_matches('%').parse::<i64>().ok()? + 99) / 100),
+        count => count.as_i64(),
     }
 }
 

@@ -72,7 +72,7 @@ impl Policy {
         &self.version
     }
 
-    /// Returns warnings about valid conditions that probably do not mean what their author wanted.
+    /// Returns warnings about suspicious conditions, empty groups, and rules with too few approvers.
     pub fn warnings(&self) -> &[PolicyError] {
         &self.warnings
     }

@@ -184,7 +184,7 @@ impl PolicyHandle {
 
 fn log_warnings(policy: &Policy) {
     for warning in policy.warnings() {
-        tracing::warn!("a condition in the policy file may not work as intended: {warning}");
+        tracing::warn!("the policy file may not work as intended: {warning}");
     }
 }
 

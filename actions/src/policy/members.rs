@@ -95,10 +95,13 @@ fn identity(source: &PolicyText<'_>, text: &Spanned<String>, human: bool) -> Res
     Ok(identity)
 }
 
+/// Reads the `[[on_call]]` entries. An empty group causes only a warning, so that the removal of
+/// its last member takes effect.
 pub fn rotations(
     source: &PolicyText<'_>,
     file: &file::PolicyFile,
     members: &[Member],
+    warnings: &mut Vec<PolicyError>,
 ) -> Result<Vec<Rotation>> {
     let people = members.iter().filter(|member| member.human);
     let groups: BTreeSet<&str> = people.flat_map(|member| &member.groups).map(String::as_str).collect();
@@ -115,7 +118,7 @@ pub fn rotations(
         }
         for group in from {
             if !groups.contains(group.get_ref().as_str()) {
-                return Err(nobody_in(source, group, groups.iter().copied()));
+                warnings.push(nobody_in(source, group, groups.iter().copied()));
             }
         }
         let from = from.iter().map(|group| group.get_ref().clone()).collect();

@@ -50,7 +50,8 @@ fn read(source: &PolicyText<'_>, actions: &[&str], queries: &[&str]) -> Result<P
         source.error(error.span().map_or(0, |span| span.start), error.message().replace('\n', " "))
     })?;
     let mut members = members(source, &file)?;
-    let mut rotations = rotations(source, &file, &members)?;
+    let mut warnings = Vec::new();
+    let mut rotations = rotations(source, &file, &members, &mut warnings)?;
     select(&mut members, &mut rotations, &OnCall::new());
     let mut oidc_groups = BTreeSet::new();
     for group in &file.oidc_groups {
@@ -64,7 +65,7 @@ fn read(source: &PolicyText<'_>, actions: &[&str], queries: &[&str]) -> Result<P
     let groups = groups.map(String::as_str).collect();
     let on_call = rotations.iter().map(|rotation| rotation.name.as_str()).collect();
     let people = members.iter().map(|member| member.person.0.as_str()).collect();
-    let (env, warnings) = (environment(), RefCell::default());
+    let (env, warnings) = (environment(), RefCell::new(warnings));
     let reader = RuleReader {
         source,
         actions,
@@ -195,6 +196,8 @@ impl RuleReader<'_> {
         })
     }
 
+    /// Reads who must approve. Too few approvers cause only a warning. An error would keep the old
+    /// policy in force, so a person who was removed from the file could still approve.
     fn quorum(&self, raw: &file::Rule) -> Result<Quorum> {
         let Some(from) = raw.from.as_ref().filter(|from| !from.get_ref().is_empty()) else {
             return Err(self.source.at(&raw.decide, "say who may approve: from = [\"a group\"]"));
@@ -203,22 +206,25 @@ impl RuleReader<'_> {
         for group in from.get_ref() {
             let known = self.groups.iter().chain(&self.on_call).copied();
             if !known.clone().any(|known| known == group.get_ref()) {
-                return Err(nobody_in(self.source, group, known));
+                self.warnings.borrow_mut().push(nobody_in(self.source, group, known));
             }
             groups.push(group.get_ref().clone());
         }
         let votes = raw.votes.as_ref().map_or(1, |votes| *votes.get_ref());
         let voters = self.members.iter().filter(|member| member.may_vote(&groups)).count();
         let may_grow = groups.iter().any(|group| self.oidc_groups.contains(group));
-        if votes == 0 || voters < votes as usize && !may_grow {
-            let place = raw.votes.as_ref().map_or(from.span().start, |votes| votes.span().start);
-            let message = if votes == 0 {
-                "votes must be at least 1; to allow this without approval, write decide = \"allow\""
-                    .to_string()
-            } else {
-                format!("{votes} votes are needed, and only {voters} people are in {}", groups.join(" or "))
-            };
+        let place = raw.votes.as_ref().map_or(from.span().start, |votes| votes.span().start);
+        if votes == 0 {
+            let message =
+                "votes must be at least 1; to allow this without approval, write decide = \"allow\"";
             return Err(self.source.error(place, message));
+        }
+        if voters < votes as usize && !may_grow {
+            let message = format!(
+                "too few people are in {} ({voters} of {votes}), so no request under this rule can be approved",
+                groups.join(" or ")
+            );
+            self.warnings.borrow_mut().push(self.source.error(place, message));
         }
         let within =
             raw.within.as_ref().map_or(Ok(TimeDelta::minutes(30)), |within| self.duration(within))?;

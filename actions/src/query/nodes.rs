@@ -250,6 +250,39 @@ impl<'a> PoolForecast<'a> {
     }
 }
 
+/// Says which pools need more nodes, and how to request them.
+fn advice(
+    cluster: &str,
+    days: u32,
+    outlooks: &[PoolForecast<'_>],
+    keepers: &BTreeMap<String, String>,
+) -> String {
+    let mut text = Vec::new();
+    for outlook in outlooks {
+        let (pool, have) = (outlook.pool, outlook.pool.names.len() as u32);
+        if outlook.needed.1 > have {
+            let more = outlook.needed.1 - have;
+            text.push(format!(
+                "{} needs {more} more {} within {days} days, to survive the loss of {}.",
+                pool.name,
+                if more == 1 { "node" } else { "nodes" },
+                if pool.zones > 1 { "a zone and a node" } else { "a node" }
+            ));
+            let kept: BTreeSet<&String> = pool.names.iter().filter_map(|name| keepers.get(name)).collect();
+            for pool_owner in kept {
+                text.push(format!("To request them: `scale-nodes {pool_owner} -c {cluster} --days {days}`."));
+            }
+        }
+        if outlook.misfits > 0 {
+            text.push(format!("{} pods of {} are too large for its nodes.", outlook.misfits, pool.name));
+        }
+    }
+    if text.is_empty() {
+        text.push(format!("Every pool has enough nodes for {days} days, headroom included."));
+    }
+    text.join(" ")
+}
+
 fn to_answer(
     cluster: &str,
     days: u32,
@@ -285,29 +318,6 @@ fn to_answer(
             outlook.needed.1.to_string(),
         ]
     });
-    let mut text = Vec::new();
-    for outlook in outlooks {
-        let (pool, have) = (outlook.pool, outlook.pool.names.len() as u32);
-        if outlook.needed.1 > have {
-            let more = outlook.needed.1 - have;
-            text.push(format!(
-                "{} needs {more} more {} within {days} days, to survive the loss of {}.",
-                pool.name,
-                if more == 1 { "node" } else { "nodes" },
-                if pool.zones > 1 { "a zone and a node" } else { "a node" }
-            ));
-            let kept: BTreeSet<&String> = pool.names.iter().filter_map(|name| keepers.get(name)).collect();
-            for pool_owner in kept {
-                text.push(format!("To request them: `scale-nodes {pool_owner} -c {cluster} --days {days}`."));
-            }
-        }
-        if outlook.misfits > 0 {
-            text.push(format!("{} pods of {} are too large for its nodes.", outlook.misfits, pool.name));
-        }
-    }
-    if text.is_empty() {
-        text.push(format!("Every pool has enough nodes for {days} days, headroom included."));
-    }
     let shown =
         |outlook: &PoolForecast<'_>| Some((format!("growth of {}", outlook.pool.name), outlook.grows()?));
     let mut fields: Vec<(String, String)> = outlooks.iter().filter_map(shown).collect();
@@ -319,7 +329,7 @@ fn to_answer(
     fields.push(("headroom".into(), headroom.into()));
     Answer {
         title: format!("Nodes of {cluster}, next {days} days"),
-        text: Some(text.join(" ")),
+        text: Some(advice(cluster, days, outlooks, keepers)),
         fields,
         table: Some((header.map(String::from).into(), rows.collect())),
         ..Answer::default()

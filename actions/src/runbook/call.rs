@@ -5,7 +5,7 @@ use super::plan::{ExpectedObject, Planner, require_value};
 use super::planned::{PlannedStep, Undo};
 use super::scope::Binding;
 use super::secret::MaskedValue;
-use crate::catalogue::{Kind, PlanContext, PlanError, Result, loss};
+use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, loss};
 use crate::cluster::ClusterError;
 use crate::objects::{controller, diff_new, text, to_approve};
 use crate::{catalogue, host};
@@ -48,32 +48,7 @@ impl Planner<'_> {
                 Ok(vec![PlannedStep::new(Step::Delete { object, grace_period_seconds: None })])
             }
             ("exec", [(None, pod), (None, command), rest @ ..]) => {
-                let container = match rest {
-                    [] => None,
-                    [(Some(name), container)] if name == "container" => {
-                        Some(self.scope.text(container).await?)
-                    }
-                    _ => return invalid("exec(…) takes a pod, a list, and `container`"),
-                };
-                let (value, object) = self.scope.object(pod).await?;
-                let command = self.scope.open(command).await?;
-                // Show the command in the diff, because people approve it together with the pod.
-                let diff = format!("+{}\n", to_approve(&command));
-                let Ok(command) = serde_json::from_value::<Vec<String>>(command) else {
-                    return invalid("the command of exec(…) must be a list of texts");
-                };
-                if object.kind == "Node" && container.is_none() {
-                    host::check(self.scope.context.cluster, &object.name, &command)
-                        .map_err(PlanError::Invalid)?;
-                    let step = Step::OnHost { node: object, command, at_once: 1 };
-                    return Ok(vec![PlannedStep { diff, ..PlannedStep::new(step) }]);
-                }
-                let first = value["spec"]["containers"][0]["name"].as_str().map(str::to_string);
-                let Some(container) = container.or(first).filter(|_| object.kind == "Pod") else {
-                    return invalid(format!("{pod} is not a running pod"));
-                };
-                self.count_all(&object, &value).await?;
-                Ok(vec![PlannedStep { diff, ..PlannedStep::new(Step::Exec { object, container, command }) }])
+                self.exec(pod, command, rest).await.map(|one| vec![one])
             }
             (
                 "http",
@@ -96,6 +71,33 @@ impl Planner<'_> {
             (name, [(None, target), parameters @ ..]) => self.action(name, target, parameters).await,
             (name, _) => invalid(format!("{name}(…) needs a target")),
         }
+    }
+
+    /// Plans a command in a pod or on a node: `exec(pod, ["sync"], container: "app")`.
+    async fn exec(&mut self, pod: &Formula, command: &Formula, rest: &[NamedFormula]) -> Result<PlannedStep> {
+        let container = match rest {
+            [] => None,
+            [(Some(name), container)] if name == "container" => Some(self.scope.text(container).await?),
+            _ => return invalid("exec(…) takes a pod, a list, and `container`"),
+        };
+        let (value, object) = self.scope.object(pod).await?;
+        let command = self.scope.open(command).await?;
+        // Show the command in the diff, because people approve it together with the pod.
+        let diff = format!("+{}\n", to_approve(&command));
+        let Ok(command) = serde_json::from_value::<Vec<String>>(command) else {
+            return invalid("the command of exec(…) must be a list of texts");
+        };
+        if object.kind == "Node" && container.is_none() {
+            host::check(self.scope.context.cluster, &object.name, &command).map_err(PlanError::Invalid)?;
+            let step = Step::OnHost { node: object, command, at_once: 1 };
+            return Ok(PlannedStep { diff, ..PlannedStep::new(step) });
+        }
+        let first = value["spec"]["containers"][0]["name"].as_str().map(str::to_string);
+        let Some(container) = container.or(first).filter(|_| object.kind == "Pod") else {
+            return invalid(format!("{pod} is not a running pod"));
+        };
+        self.count_all(&object, &value).await?;
+        Ok(PlannedStep { diff, ..PlannedStep::new(Step::Exec { object, container, command }) })
     }
 
     /// Plans a script step: `script(["convert", "--to", "json"]) as list`.
@@ -242,27 +244,7 @@ impl Planner<'_> {
             }
             _ => return invalid(format!("{name}(…): {target} is not a target")),
         };
-        let mut parameters = Map::new();
-        for (field, formula) in given {
-            let Some(field) = field else {
-                return invalid(format!("{name}(…): write the name of the parameter before {formula}"));
-            };
-            let value = self.scope.open(formula).await?;
-            let parameter = action.definition().parameters.iter().find(|one| one.field() == *field);
-            let is_time = parameter.is_some_and(|one| matches!(one.kind, Kind::Duration(_)));
-            let seconds = value.as_f64().filter(|_| is_time);
-            parameters
-                .insert(field.clone(), seconds.map_or(value, |time| format!("{}ms", time * 1000.0).into()));
-        }
-        // Runbooks write a pair as two parameters: `container: "app", image: "nginx:1"`.
-        for parameter in action.definition().parameters {
-            if let Kind::KeyValue(key, value) = parameter.kind
-                && let (Some(Value::String(key)), Some(value)) =
-                    (parameters.remove(key), parameters.remove(value))
-            {
-                parameters.insert(parameter.field(), json!({key: value}));
-            }
-        }
+        let parameters = self.action_parameters(name, action.definition(), given).await?;
         let (named, parameters) = action.read(&target, &parameters).map_err(PlanError::Invalid)?;
         self.scope.may_read(&named.kind, namespace.as_deref(), &named.name)?;
         let context = self.scope.context;
@@ -302,6 +284,37 @@ impl Planner<'_> {
         Ok(planned)
     }
 
+    /// Evaluates the arguments of the call `name`, and converts them to parameters of its action.
+    async fn action_parameters(
+        &mut self,
+        name: &str,
+        definition: &Definition,
+        given: &[NamedFormula],
+    ) -> Result<Map<String, Value>> {
+        let mut parameters = Map::new();
+        for (field, formula) in given {
+            let Some(field) = field else {
+                return invalid(format!("{name}(…): write the name of the parameter before {formula}"));
+            };
+            let value = self.scope.open(formula).await?;
+            let parameter = definition.parameters.iter().find(|one| one.field() == *field);
+            let is_time = parameter.is_some_and(|one| matches!(one.kind, Kind::Duration(_)));
+            let seconds = value.as_f64().filter(|_| is_time);
+            parameters
+                .insert(field.clone(), seconds.map_or(value, |time| format!("{}ms", time * 1000.0).into()));
+        }
+        // Runbooks write a pair as two parameters: `container: "app", image: "nginx:1"`.
+        for parameter in definition.parameters {
+            if let Kind::KeyValue(key, value) = parameter.kind
+                && let (Some(Value::String(key)), Some(value)) =
+                    (parameters.remove(key), parameters.remove(value))
+            {
+                parameters.insert(parameter.field(), json!({key: value}));
+            }
+        }
+        Ok(parameters)
+    }
+
     /// Adds the blast radius of an action to that of the runbook, except for the counts of pods.
     fn merge_blast(&mut self, blast: BlastRadius) {
         self.blast.change = blast.change;
@@ -313,6 +326,7 @@ impl Planner<'_> {
             all.extend(new);
         }
         self.blast.with_person = self.blast.with_person.take().or(blast.with_person);
+        self.blast.data_loss = self.blast.data_loss.take().or(blast.data_loss);
     }
 }
 

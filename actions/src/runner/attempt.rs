@@ -10,8 +10,7 @@ use crate::runner::{effect, messages};
 use crate::{catalogue, identity, trace, watcher};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, CANCELLED_BY, Claim, Ended, Phase, Plan, Request, RunFailure, Step, StepRecord, StepState,
-    UndoCause, UndoWhen,
+    Actor, Claim, Ended, Phase, Plan, Request, RunFailure, Step, StepRecord, StepState, UndoCause, UndoWhen,
 };
 use serde_json::Value;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -88,7 +87,7 @@ pub(super) struct UndoReason {
 
 impl UndoReason {
     pub fn cancelled(by: &str) -> UndoReason {
-        UndoReason { cause: UndoCause::Cancelled, text: format!("{CANCELLED_BY}{by}") }
+        UndoReason { cause: UndoCause::Cancelled, text: format!("cancelled by {by}") }
     }
 
     /// Returns the reason of an undo that an earlier worker began. During an upgrade, that worker
@@ -97,7 +96,7 @@ impl UndoReason {
         let text = text.unwrap_or("verification failed");
         let cause = cause.unwrap_or_else(|| match text {
             messages::TIME_IS_OVER => UndoCause::TimeIsOver,
-            _ if text.starts_with(CANCELLED_BY) => UndoCause::Cancelled,
+            _ if text.starts_with("cancelled by ") => UndoCause::Cancelled,
             _ if text.starts_with("verification ") => UndoCause::VerificationFailed,
             _ => UndoCause::Other,
         });

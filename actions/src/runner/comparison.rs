@@ -235,6 +235,11 @@ impl Attempt<'_> {
         self.plan().step(record.phase, record.index).unwrap_or(&Step::NoUndo)
     }
 
+    /// Returns when this run last changed an object, or `None` if no step has changed it directly.
+    pub fn last_change_of(&self, object: &ObjectRef) -> Option<Timestamp> {
+        self.changes_of(object).find_map(|record| StepOutcome::of(record)?.at)
+    }
+
     /// Returns the last changes of this run, to check an object's status. See [`LastWrites`].
     pub fn last_writes(&self, object: &ObjectRef, now: Timestamp) -> Option<LastWrites> {
         let newest = self.changes_of(object).find(|record| record.state == StepState::Done);

@@ -2,7 +2,7 @@
 //! See k8s.io/kubectl/pkg/polymorphichelpers/rollout_status.go. Does no I/O.
 
 use super::effect::{exceeded_deadline, generation, status_condition, uid};
-use crate::objects::redact;
+use crate::objects::{redact, share_of};
 use ledger::{Actor, Condition, ObjectRef};
 use serde_json::Value;
 
@@ -193,14 +193,6 @@ fn metric(metric: &Value) -> Option<(&str, &str)> {
 
 pub(super) fn number(seen: &Value, pointer: &str) -> i64 {
     seen.pointer(pointer).and_then(Value::as_i64).unwrap_or(0)
-}
-
-/// Reads a number of pods, such as `2`, or `25%` of `all`. Rounds up.
-pub(super) fn share_of(value: &Value, all: i64) -> Option<i64> {
-    match value {
-        Value::String(share) => Some((all * share.trim_end_matches('%').parse::<i64>().ok()? + 99) / 100),
-        count => count.as_i64(),
-    }
 }
 
 fn text<'a>(seen: &'a Value, pointer: &str) -> Option<&'a str> {

@@ -8,8 +8,6 @@ use ledger::{
 
 /// The reason to undo a temporary change at its planned end.
 pub(super) const TIME_IS_OVER: &str = "the time of the temporary change is over";
-/// The start of the sentence that quotes the cluster's warnings after a failed verification.
-pub(super) const CLUSTER_SAYS: &str = "The cluster says";
 /// The start of the sentence that says why a change remains.
 pub(super) const NOT_UNDONE: &str = "Not undone";
 /// Maximum number of changes that a message lists.
@@ -18,13 +16,11 @@ const MAX_LISTED_CHANGES: usize = 10;
 /// Maximum number of characters of the previous state in a message.
 const MAX_PRIOR_CHARS: usize = 300;
 
-/// Returns the sentences of the report of a failed verification that a card shows: the cause, the
-/// cluster's warnings, and why the change remains. Only for display: the text can be foreign.
+/// Returns the sentences of the report of a failed verification that a card shows: the cause, and
+/// why the change remains. Only for display: the text can be foreign.
 pub fn main_reasons(report: &str) -> impl Iterator<Item = &str> {
     let sentences = move || report.split(". ");
-    let details = [CLUSTER_SAYS, NOT_UNDONE]
-        .into_iter()
-        .filter_map(move |start| sentences().find(|sentence| sentence.starts_with(start)));
+    let details = sentences().find(|sentence| sentence.starts_with(NOT_UNDONE));
     sentences().take(1).chain(details)
 }
 

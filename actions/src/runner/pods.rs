@@ -13,6 +13,9 @@ use std::time::Duration;
 const STAYS: Duration = Duration::from_secs(2);
 /// If a waiting container has this many restarts, its problem is not temporary.
 const RESTARTS: i64 = 2;
+/// How long the kubelet may retry an image pull. Registries often fail briefly, such as at a rate
+/// limit.
+const PULLS_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ContainerProblem {
@@ -29,7 +32,7 @@ pub(super) type Sightings = BTreeMap<ContainerProblem, Duration>;
 pub(super) fn not_crash_looping(
     pods: &[&Value],
     sightings: &mut Sightings,
-    elapsed: Duration,
+    (now, elapsed): (Timestamp, Duration),
 ) -> ConditionState {
     let mut worst = ConditionState::Holds;
     for pod in pods {
@@ -42,8 +45,11 @@ pub(super) fn not_crash_looping(
                 ContainerProblem { pod: name.into(), container: container.into(), reason: reason.into() };
             let first = *sightings.entry(key).or_insert(elapsed);
             let words = format!("container {container} of pod {name}: {reason}{}", detail(status, restarts));
-            let stays = elapsed.saturating_sub(first) >= STAYS;
-            worst = worst.worse(if stays || restarts >= RESTARTS {
+            let lasted = elapsed.saturating_sub(first);
+            // Petrel's own clock also limits the retries, because the node's clock can be ahead.
+            let may_retry =
+                reason == "ImagePullBackOff" && pulling_for(pod, status, now).max(lasted) < PULLS_WITHIN;
+            worst = worst.worse(if !may_retry && (lasted >= STAYS || restarts >= RESTARTS) {
                 ConditionState::Fails(words)
             } else {
                 ConditionState::Waiting(words)
@@ -51,6 +57,18 @@ pub(super) fn not_crash_looping(
         }
     }
     worst
+}
+
+/// Returns how long the kubelet has tried to pull the image of a container. The pull begins after
+/// the start of the pod, the end of its init containers, and the container's last run.
+fn pulling_for(pod: &Value, status: &Value, now: Timestamp) -> Duration {
+    let inits = items(&pod["status"]["initContainerStatuses"]);
+    let began = inits
+        .map(|init| text(init, "/state/terminated/finishedAt"))
+        .chain([text(pod, "/status/startTime"), text(status, "/lastState/terminated/finishedAt")])
+        .filter_map(|at| at?.parse::<Timestamp>().ok())
+        .max();
+    began.and_then(|at| Duration::try_from(now.duration_since(at)).ok()).unwrap_or_default()
 }
 
 /// Waits until new containers have run for `stable_for`. Call this after the rollout is complete.
@@ -191,23 +209,45 @@ mod tests {
         json!({"running": {}})
     }
 
+    /// Returns the time and the elapsed time of a verification that began at the Unix epoch.
+    fn at(millis: u64) -> (Timestamp, Duration) {
+        let elapsed = Duration::from_millis(millis);
+        (Timestamp::UNIX_EPOCH + elapsed, elapsed)
+    }
+
+    #[test]
+    fn an_image_pull_fails_only_after_a_minute() {
+        let fails = |started: i64, initialized: i64, millis: u64| {
+            let time = |second: i64| json!(Timestamp::from_second(second).unwrap());
+            let mut sick = pod("p", "rs", "h", "t", waiting("ImagePullBackOff"), 0);
+            sick["status"]["startTime"] = time(started);
+            sick["status"]["initContainerStatuses"] =
+                json!([{"state": {"terminated": {"finishedAt": time(initialized)}}}]);
+            let seen = &mut Sightings::new();
+            assert!(matches!(not_crash_looping(&[&sick], seen, at(10_000)), ConditionState::Waiting(_)));
+            matches!(not_crash_looping(&[&sick], seen, at(millis)), ConditionState::Fails(_))
+        };
+        assert!(!fails(0, 0, 59_000) && fails(0, 0, 60_000));
+        assert!(!fails(0, 5, 60_000), "the pull begins after the init containers");
+        assert!(fails(9_000, 9_000, 70_000), "a wrong clock adds no time");
+    }
+
     #[test]
     fn only_a_lasting_problem_fails() {
-        let sick = pod("p", "rs", "h", "t", waiting("ImagePullBackOff"), 0);
+        let sick = pod("p", "rs", "h", "t", waiting("InvalidImageName"), 0);
         let well = pod("p", "rs", "h", "t", running(), 0);
         let mut sightings = Sightings::new();
-        let at = Duration::from_millis;
         assert!(matches!(not_crash_looping(&[&sick], &mut sightings, at(0)), ConditionState::Waiting(_)));
         assert!(matches!(not_crash_looping(&[&sick], &mut sightings, at(1500)), ConditionState::Waiting(_)));
         assert_eq!(not_crash_looping(&[&well], &mut sightings, at(1900)), ConditionState::Holds);
         let found = not_crash_looping(&[&sick], &mut sightings, at(2000));
-        assert_eq!(found, ConditionState::Fails("container app of pod p: ImagePullBackOff".into()));
+        assert_eq!(found, ConditionState::Fails("container app of pod p: InvalidImageName".into()));
     }
 
     #[test]
     fn a_second_restart_fails_at_once() {
         let sick = pod("p", "rs", "h", "t", waiting("CrashLoopBackOff"), 2);
-        let found = not_crash_looping(&[&sick], &mut Sightings::new(), Duration::ZERO);
+        let found = not_crash_looping(&[&sick], &mut Sightings::new(), at(0));
         assert_eq!(
             found,
             ConditionState::Fails("container app of pod p: CrashLoopBackOff (2 restarts)".into())
@@ -218,12 +258,9 @@ mod tests {
     #[test]
     fn earlier_restarts_of_a_running_container_are_ignored() {
         let well = pod("p", "rs", "h", "t", running(), 40);
-        assert_eq!(not_crash_looping(&[&well], &mut Sightings::new(), Duration::ZERO), ConditionState::Holds);
+        assert_eq!(not_crash_looping(&[&well], &mut Sightings::new(), at(0)), ConditionState::Holds);
         let starting = pod("p", "rs", "h", "t", waiting("ContainerCreating"), 0);
-        assert_eq!(
-            not_crash_looping(&[&starting], &mut Sightings::new(), Duration::ZERO),
-            ConditionState::Holds
-        );
+        assert_eq!(not_crash_looping(&[&starting], &mut Sightings::new(), at(0)), ConditionState::Holds);
     }
 
     #[test]

@@ -5,12 +5,12 @@
 //! By default, it then replaces no other pods.
 
 use super::attempt::Attempt;
-use super::condition::{ConditionState, number, observed, share_of};
+use super::condition::{ConditionState, number, observed};
 use super::effect::{status_condition, uid};
 use crate::cluster::ClusterError;
 use crate::json::{has_condition, items};
-use crate::objects::{Selector, in_trouble, pods_of, text};
-use futures::future::join_all;
+use crate::objects::{Selector, in_trouble, pods_of, share_of, text};
+use futures::future::try_join_all;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, Step};
 use serde_json::Value;
@@ -27,8 +27,8 @@ const NAMED: usize = 10;
 
 impl Attempt<'_> {
     /// Checks the pods of an incomplete rollout, and deletes those that block it if the plan allows
-    /// that. A DaemonSet's rollout counts as complete without the nodes that are down. `why`
-    /// explains why the rollout is incomplete.
+    /// that. A DaemonSet's rollout counts as complete without the nodes that were down before the
+    /// change. `why` explains why the rollout is incomplete.
     pub async fn unblock(
         &self,
         object: &ObjectRef,
@@ -44,7 +44,11 @@ impl Attempt<'_> {
         let blocking = match object.kind.as_str() {
             "StatefulSet" => stuck(workload, &pods, elapsed, Timestamp::now()).into_iter().collect(),
             "DaemonSet" => {
-                let down = self.down(&pods).await;
+                let Ok(nodes) = self.down(object, &pods).await else { return waits };
+                if let Some(lost) = nodes.lost() {
+                    return lost;
+                }
+                let down = nodes.before;
                 let newest = if down.is_empty() { None } else { self.newest(object, workload).await };
                 let Some(newest) = newest else { return waits };
                 let daemons = Daemons::new(workload, &pods, &down, &newest, Timestamp::now());
@@ -82,13 +86,18 @@ impl Attempt<'_> {
         ConditionState::Waiting(format!("replacing {}, which blocked the rollout", names.join(", ")))
     }
 
-    /// Checks the pods of a rollout whose status is complete, if it has a partition. The status of
-    /// a StatefulSet is wrong after a rollback: it counts the pods below the partition as updated.
-    pub async fn check_partition(
+    /// Checks the pods of a rollout whose status is complete, where that status can be wrong.
+    /// After a rollback, a StatefulSet counts the pods below its partition as updated.
+    /// A DaemonSet counts the pod of a node that goes down only as misscheduled.
+    pub async fn check_complete(
         &self,
         object: &ObjectRef,
         workload: &Value,
     ) -> Result<ConditionState, ClusterError> {
+        if number(workload, "/status/numberMisscheduled") > 0 {
+            let pods = pods_of(&self.cluster, object, workload).await?;
+            return Ok(self.down(object, &pods).await?.lost().unwrap_or(ConditionState::Holds));
+        }
         if number(workload, PARTITION) == 0 {
             return Ok(ConditionState::Holds);
         }
@@ -103,8 +112,9 @@ impl Attempt<'_> {
             if object.kind == "DaemonSet"
                 && let Ok(workload) = self.cluster.get(object).await
                 && let Ok(pods) = pods_of(&self.cluster, object, &workload).await
+                && let Ok(nodes) = self.down(object, &pods).await
             {
-                down.extend(self.down(&pods).await);
+                down.extend(nodes.before.into_iter().chain(nodes.after));
             }
         }
         let names: Vec<&str> = down.iter().take(NAMED).map(String::as_str).collect();
@@ -116,15 +126,16 @@ impl Attempt<'_> {
         }
     }
 
-    async fn down(&self, pods: &[Value]) -> BTreeSet<String> {
+    /// Returns the nodes of a DaemonSet's pods that are down.
+    async fn down(&self, object: &ObjectRef, pods: &[Value]) -> Result<DownNodes, ClusterError> {
         let suspects = pods.iter().filter(|pod| !is_ready(pod)).map(|pod| text(pod, "/spec/nodeName"));
         let suspects: BTreeSet<String> = suspects.filter(|node| !node.is_empty()).collect();
         let look = |name: String| async move {
             let named = format!("metadata.name={name}");
-            let found = self.cluster.list("v1", "Node", None, None, Some(&named), 1).await;
-            found.is_ok_and(|nodes| nodes.iter().any(|node| !has_condition(node, "Ready"))).then_some(name)
+            self.cluster.list("v1", "Node", None, None, Some(&named), 1).await
         };
-        join_all(suspects.into_iter().map(look)).await.into_iter().flatten().collect()
+        let nodes = try_join_all(suspects.into_iter().map(look)).await?.concat();
+        Ok(DownNodes::new(&nodes, self.last_change_of(object).or(self.last_change())))
     }
 
     /// Returns the hash of a DaemonSet's newest revision, which its pods have as a label.
@@ -142,14 +153,45 @@ impl Attempt<'_> {
     }
 }
 
+/// The names of nodes that are not ready.
+#[derive(Default)]
+struct DownNodes {
+    /// Nodes that were down before the change. Verification skips them.
+    before: BTreeSet<String>,
+    /// Nodes that went down after the change. The new pods may be the cause.
+    after: BTreeSet<String>,
+}
+
+impl DownNodes {
+    fn new(nodes: &[Value], changed: Option<Timestamp>) -> DownNodes {
+        let mut down = DownNodes::default();
+        for node in nodes.iter().filter(|node| !has_condition(node, "Ready")) {
+            let is_new = readiness_changed(node).zip(changed).is_some_and(|(since, changed)| since > changed);
+            let names = if is_new { &mut down.after } else { &mut down.before };
+            names.insert(text(node, "/metadata/name"));
+        }
+        down
+    }
+
+    /// Returns `Waiting` if nodes went down after the change. The rollout does not fail at once,
+    /// because a restart of a network plugin can make its node unready for a moment.
+    fn lost(&self) -> Option<ConditionState> {
+        let first = self.after.first()?;
+        Some(ConditionState::Waiting(match self.after.len() {
+            1 => format!("node {first} went down after the change"),
+            all => format!("{all} nodes went down after the change, such as {first}"),
+        }))
+    }
+}
+
 /// Returns true if a pod is ready and is not being deleted.
 fn is_ready(pod: &Value) -> bool {
     has_condition(pod, "Ready") && pod["metadata"]["deletionTimestamp"].is_null()
 }
 
-/// Returns when a pod last became ready, or stopped being ready.
-fn readiness_changed(pod: &Value) -> Option<Timestamp> {
-    text(status_condition(pod, "Ready")?, "/lastTransitionTime").parse().ok()
+/// Returns when a pod or a node last became ready, or stopped being ready.
+fn readiness_changed(object: &Value) -> Option<Timestamp> {
+    text(status_condition(object, "Ready")?, "/lastTransitionTime").parse().ok()
 }
 
 /// Returns the pods that a StatefulSet should have, in their order. Missing pods are `None`.
@@ -259,7 +301,7 @@ impl<'a> Daemons<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::{ConditionState, Daemons, from_partition, stuck, text};
+    use super::{ConditionState, Daemons, DownNodes, from_partition, stuck, text};
     use jiff::Timestamp;
     use serde_json::{Value, json};
     use std::collections::BTreeSet;
@@ -333,6 +375,21 @@ mod tests {
         assert_eq!(check(pod("db-2", "b", true)), waiting);
         assert_eq!(check(pod("db-2", "a", false)), waiting);
         assert_eq!(check(pod("db-2", "a", true)), ConditionState::Holds);
+    }
+
+    #[test]
+    fn only_nodes_that_were_down_before_the_change_are_skipped() {
+        let node = |name: &str, ready: &str, since: &str| {
+            let condition = json!({"type": "Ready", "status": ready, "lastTransitionTime": since});
+            json!({"metadata": {"name": name}, "status": {"conditions": [condition]}})
+        };
+        let (before, after) = ("2026-12-24T11:59:00Z", "2026-12-24T12:01:00Z");
+        let nodes = [node("a", "Unknown", before), node("b", "True", after), node("c", "False", after)];
+        let changed: Option<Timestamp> = "2026-12-24T12:00:00Z".parse().ok();
+        assert_eq!(DownNodes::new(&nodes[..2], changed).lost(), None);
+        let down = DownNodes::new(&nodes, changed);
+        assert_eq!(down.before, BTreeSet::from(["a".to_string()]));
+        assert_eq!(down.lost(), Some(ConditionState::Waiting("node c went down after the change".into())));
     }
 
     /// The numbers in the status are from a real cluster (Kubernetes 1.34).

@@ -2,7 +2,6 @@
 
 use super::condition::{ConditionState, VerifyOutcome, object_of};
 use super::effect::generation;
-use super::messages::CLUSTER_SAYS;
 use super::pods::Sightings;
 use super::progress::RolloutProgress;
 use super::{condition, live, pods, progress};
@@ -59,7 +58,7 @@ impl Attempt<'_> {
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
         let mut watched = VerifyState::default();
         let (mut shown, mut shown_at) = ((String::new(), until), began);
-        let (mut warnings, mut ask_at) = (Vec::new(), PODS_EVERY);
+        let (mut warnings, mut ask_at) = (String::new(), PODS_EVERY);
         // Temporary changes and drills do not wait, because their undo must begin on time (G6).
         let may_wait = !self.is_undoing && !self.is_temporary() && !self.plan().is_drill();
         let mut give_up: Option<Instant> = None;
@@ -79,7 +78,13 @@ impl Attempt<'_> {
             let left = now.duration_until(until);
             give_up = give_up.filter(|_| !left.is_positive());
             let (line, failed) = match (found, left.is_positive()) {
-                (ConditionState::Holds, _) => return Ok(VerifyOutcome::Holds),
+                (ConditionState::Holds, _) => {
+                    if !warnings.is_empty() {
+                        let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
+                        self.lease.write(|| ledger.store_warnings(fence, None, "")).await?;
+                    }
+                    return Ok(VerifyOutcome::Holds);
+                }
                 (ConditionState::Fails(why), _) if watched.has_lost_job => {
                     return Ok(VerifyOutcome::Unknown(why));
                 }
@@ -100,20 +105,14 @@ impl Attempt<'_> {
                 }
                 (ConditionState::Waiting(line) | ConditionState::Inconclusive(line), true) => (line, false),
             };
-            if failed || began.elapsed() >= ask_at {
-                warnings = self.warnings(conditions).await;
+            // An undo keeps the warnings that explain the failed change, unless the undo fails too.
+            if failed || !self.is_undoing && began.elapsed() >= ask_at {
+                self.update_warnings(conditions, &mut warnings).await?;
                 ask_at = began.elapsed() + WARNINGS_EVERY;
             }
             if failed {
-                return Ok(VerifyOutcome::Fails(match warnings.join("; ").trim_end_matches('.') {
-                    "" => line,
-                    warnings => format!("{line}. {CLUSTER_SAYS}: {warnings}"),
-                }));
+                return Ok(VerifyOutcome::Fails(line));
             }
-            let line = match warnings.last() {
-                Some(newest) => format!("{line}. {newest}"),
-                None => line,
-            };
             let news = (line, until);
             if news != shown && shown_at.elapsed() >= PROGRESS_EVERY {
                 let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
@@ -125,19 +124,24 @@ impl Attempt<'_> {
         }
     }
 
-    /// Returns the Kubernetes warning events of the first verified workload since this run's last
-    /// change. Only these events explain why a pod was never created.
-    async fn warnings(&self, conditions: &[Condition]) -> Vec<String> {
+    /// Stores the Kubernetes warning events of the first verified workload since this run's last
+    /// change, if they differ from `stored`. Only these events explain why a pod was never created.
+    /// They must stay out of notes and progress lines, whose readers need only `describe` (G13).
+    async fn update_warnings(&self, conditions: &[Condition], stored: &mut String) -> Result<()> {
         const WORKLOADS: [&str; 4] = ["Deployment", "StatefulSet", "DaemonSet", "Job"];
         let about =
             conditions.iter().filter_map(object_of).find(|object| WORKLOADS.contains(&object.kind.as_str()));
         // Round down to whole seconds, because the timestamps of Kubernetes events have no
         // fractions.
         let since = self.last_change().and_then(|at| Timestamp::from_second(at.as_second()).ok());
-        match about.zip(since) {
-            Some((about, since)) => evidence::warnings(&self.cluster, about, since).await,
-            None => Vec::new(),
+        let Some((about, since)) = about.zip(since) else { return Ok(()) };
+        let found = evidence::warnings(&self.cluster, about, since).await.join("\n");
+        if !found.is_empty() && found != *stored {
+            let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
+            self.lease.write(|| ledger.store_warnings(fence, about.namespace.as_deref(), &found)).await?;
+            *stored = found;
         }
+        Ok(())
     }
 
     /// Checks all conditions once, and returns the worst result. Reads each object only once.
@@ -232,7 +236,7 @@ impl Attempt<'_> {
                 Box::pin(self.unblock(object, workload, why, elapsed)).await
             }
             (ConditionState::Holds, _) => {
-                Box::pin(self.check_partition(object, workload)).await.unwrap_or_else(|error| {
+                Box::pin(self.check_complete(object, workload)).await.unwrap_or_else(|error| {
                     watched.has_no_answer |= is_transient(&error);
                     ConditionState::Inconclusive(format!("its pods cannot be listed: {error}"))
                 })
@@ -334,8 +338,8 @@ async fn crash_loops(
         Ok(sets) => {
             let sightings = &mut watched.sightings;
             let newest = pods::of_newest_revision(&object.kind, workload, &listed, &sets);
-            let crashes = pods::not_crash_looping(&newest, sightings, elapsed);
             let now = (Timestamp::now(), elapsed);
+            let crashes = pods::not_crash_looping(&newest, sightings, now);
             crashes.worse(
                 stable_for.map_or(ConditionState::Holds, |time| pods::stable(&newest, sightings, time, now)),
             )

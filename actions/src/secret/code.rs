@@ -12,7 +12,10 @@ const PROGRAMS: &str = r"(?:ba|da|k|z)?sh|busybox|curl|wget|ncat|nc|socat|ssh|sc
 /// Matches commands. Group 1 is a command at the beginning of a line or value.
 /// Group 2 is a command that follows another one.
 static COMMAND: LazyLock<Regex> = LazyLock::new(|| {
-    let program = format!(r"(?:[A-Za-z0-9_.~${{}}/-]*/)?(?:{PROGRAMS})");
+    // A folder contains `{` only in `${NAME}`. Any other `{` can begin the next command, and the
+    // search would read the rest of the word again for each command.
+    let folder = r"(?:[A-Za-z0-9_.~$}/-]|\$\{[A-Za-z0-9_.~/-]*\})*/";
+    let program = format!("(?:{folder})?(?:{PROGRAMS})");
     let first = format!(r#"(?:^|[=:])[ \t"']*(#!|{program}(?:[ \t]+[^ \t\r\n"']|[;|&<>$]))"#);
     let next = format!(r#"((?:\$\(|[;|&({{`])[ \t"']*{program}(?:[ \t\r\n;|&<>()"'`$]|$))"#);
     regex(&format!("(?m){first}|{next}"))

@@ -10,7 +10,7 @@ use std::{ops::Range, sync::LazyLock};
 static DIRECTIVES: LazyLock<Regex> = LazyLock::new(|| {
     let forms = [
         // Passwords in `.netrc`, Redis, Keepalived and HAProxy.
-        r"login +[^\x20\t]+ +password|sentinel +auth-pass +[^\x20\t]+",
+        r"login +WORD(?:\\+tWORD)? +password|sentinel +auth-pass +WORD",
         r"requirepass|masterauth|auth_pass|insecure-password",
         // Variables and headers in Docker, Apache, nginx, HAProxy, Caddy and Fluent Bit.
         concat!(
@@ -18,8 +18,11 @@ static DIRECTIVES: LazyLock<Regex> = LazyLock::new(|| {
             r"|(?:Request)?Header(?: +(?:set|add))?) +|set +\$)([A-Za-z0-9_.-]+)",
         ),
     ];
+    // A word ends at an escaped tab. Otherwise each `login` could read the rest of the line.
+    // A user's name may still contain one `\t`, as in `DOMAIN\tom`.
+    let forms = forms.join("|").replace("WORD", r"(?:[^\x20\t\\]|\\+[^t\x20\t\\])+");
     // A tab may be escaped, as in a JSON string.
-    regex(&format!(r"(?:(?-u:\b)|\\t)(?:{}) +", forms.join("|")).replace(' ', r"(?:[ \t]|\\t)"))
+    regex(&format!(r"(?:(?-u:\b)|\\t)(?:{forms}) +").replace(' ', r"(?:[ \t]|\\t)"))
 });
 
 const SCHEMES: [&str; 5] = ["bearer", "basic", "token", "apikey", "splunk"];
@@ -63,9 +66,9 @@ pub fn known(line: &str, found: &mut Vec<Range<usize>>) {
             None if name.is_none() => (from, line[from..].split([' ', '\t', '\r']).next().unwrap_or("")),
             None => {
                 let rest = without_scheme(&line[from..]);
-                let word = rest.split([' ', '\t', '\r', '"', '\'']).next().unwrap_or("");
-                let word = word.trim_end_matches([';', '\\']);
-                (line.len() - rest.len(), if is_prose(word) { "" } else { word })
+                // Read only the first word of a message, because the search continues inside it.
+                let is_message = is_prose(first_word(rest, &[':', ',']));
+                (line.len() - rest.len(), if is_message { "" } else { first_word(rest, &[]) })
             }
         };
         from = start + value.len();
@@ -73,6 +76,12 @@ pub fn known(line: &str, found: &mut Vec<Range<usize>>) {
             found.push(start..from);
         }
     }
+}
+
+/// Returns the text before the first space, quote, or character of `ends`.
+fn first_word<'a>(text: &'a str, ends: &[char]) -> &'a str {
+    let is_end = |c: char| matches!(c, ' ' | '\t' | '\r' | '"' | '\'') || ends.contains(&c);
+    text.split(is_end).next().unwrap_or("").trim_end_matches([';', '\\'])
 }
 
 /// Removes a leading authentication scheme, such as `Bearer`.

@@ -5,7 +5,7 @@
 //! Logs and incomplete files are neither, but can contain parts of both.
 
 use super::code::regex;
-use super::{is_no_secret, is_secret_field};
+use super::{MAX_NAME_BYTES, is_no_secret, is_secret_field};
 use regex::Regex;
 use std::{ops::Range, sync::LazyLock};
 
@@ -18,9 +18,6 @@ static MANIFEST: LazyLock<Regex> =
 static NAME: LazyLock<Regex> = LazyLock::new(|| {
     regex(r#"^(?:["']([A-Za-z0-9_.-]+)["'][ \t]*:|([A-Za-z0-9_.-]+)(?::|[ \t]+=)(?:[ \t\r\n]|$))"#)
 });
-
-/// Maximum length of a name in bytes. Longer names would make the total time quadratic.
-const MAX_NAME_BYTES: usize = 256;
 
 /// The fields that contain the current line, if their names mean a secret.
 pub struct SecretFields<'t> {

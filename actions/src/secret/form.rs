@@ -118,8 +118,9 @@ static PAIRS: LazyLock<Regex> = LazyLock::new(|| {
         // XML elements: `<name>db.password</name><value>abc</value>`, `<password>abc</password>`.
         // XML attributes: `<add key="ApiToken" value="abc"/>`, `<entry key="token">abc</entry>`.
         // Of a CDATA section, the pattern matches only the start.
+        // An empty group stands for the content of an element, whose closing tag may be missing.
         r"<name>NAME</name>[ \t\r\n]*<value>(?:[ \t\r\n]*(<!\[CDATA\[)|([^<]+))",
-        r#"(?:<NAME|(?-u:\b)(?:key|name)=["']NAME["'])>(?:[ \t\r\n]*(<!\[CDATA\[)|([^<]+)</)"#,
+        r#"(?:<NAME|(?-u:\b)(?:key|name)=["']NAME["'])>(?:[ \t\r\n]*(<!\[CDATA\[)|())"#,
         r#"(?-u:\b)(?:key|name)=["']NAME["'][ \t\r\n]+value=["']([^"']+)"#,
         // A function call with a name and a value, as in PHP: `define('DB_PASSWORD', 'abc')`.
         r#"\([ \t]*["']NAME["'],[ \t]*["']([^"']+)"#,
@@ -132,7 +133,8 @@ const MIN_CREDENTIAL_BYTES: usize = 16;
 
 /// Finds the values of [`PAIRS`] whose name means a secret.
 pub fn pairs(text: &str, found: &mut Vec<Range<usize>>) {
-    let mut from = 0;
+    // `next_tag` remembers the position of the next `<`, so that no text is searched twice.
+    let (mut from, mut next_tag) = (0, 0);
     while let Some(pair) = PAIRS.captures_at(text, from) {
         from = pair.get(0).map_or(text.len(), |whole| whole.end());
         let mut parts = pair.iter().skip(1).flatten();
@@ -144,6 +146,15 @@ pub fn pairs(text: &str, found: &mut Vec<Range<usize>>) {
             let content = text[from..].split("]]>").next().unwrap_or_default();
             from += content.len();
             (value.end(), content)
+        } else if value.is_empty() {
+            if next_tag < from {
+                next_tag = text[from..].find('<').map_or(text.len(), |at| from + at);
+            }
+            if !text[next_tag..].starts_with("</") {
+                continue;
+            }
+            from = next_tag;
+            (value.end(), &text[value.end()..next_tag])
         } else {
             // The kubelet prints the source of a variable directly after its value.
             (value.start(), value.as_str().split(",ValueFrom:").next().unwrap_or_default())
@@ -188,14 +199,17 @@ const LINE: usize = 64;
 /// If the `END` line is missing, the key extends to the end of the text.
 /// If the `BEGIN` line is missing, the key starts at the first line that looks like key data.
 pub fn private_keys(text: &str, found: &mut Vec<Range<usize>>) {
-    let mut from = 0;
+    // `next_end` remembers the position of the next `END` line, so that no text is searched twice.
+    let (mut from, mut next_end) = (0, 0);
     for mark in MARKS.find_iter(text) {
         if mark.start() < from {
             continue;
         }
         let key = if mark.as_str().starts_with("-----BEGIN") {
-            let key = &text[mark.end()..];
-            let key = &key[..key.find("-----END").unwrap_or(key.len())];
+            if next_end < mark.end() {
+                next_end = text[mark.end()..].find("-----END").map_or(text.len(), |at| mark.end() + at);
+            }
+            let key = &text[mark.end()..next_end];
             // A command ends the key, so that `BEGIN PRIVATE KEY` cannot hide commands.
             let key = commands(key).next().map_or(key, |command| key[..command].trim_end());
             mark.end()..mark.end() + key.len()

@@ -9,6 +9,9 @@ mod code;
 mod directive;
 mod fields;
 mod form;
+#[cfg(test)]
+pub(crate) mod growth;
+mod json;
 mod link_code;
 mod named;
 mod option;
@@ -20,12 +23,23 @@ pub use text::hide;
 pub use typed::hide_typed;
 
 pub(crate) use code::{is_program, may_run};
+pub(crate) use json::{Replacer, replace_in_json};
 pub(crate) use link_code::hide_link_codes;
 pub(crate) use option::CommandParser;
-pub(crate) use text::{find, replace, secret_parts};
+pub(crate) use text::{find, merged, replace, secret_parts};
 
 /// The text that people see instead of a secret.
 pub const HIDDEN: &str = "(hidden)";
+
+/// Maximum length of the name of a parent field, in bytes. Petrel reads that name for each value
+/// below it, so longer names would make the total time quadratic.
+pub(crate) const MAX_NAME_BYTES: usize = 256;
+
+/// Returns the beginning of numbered placeholders for secrets. It is random, so that no input can
+/// contain it.
+pub(crate) fn placeholder_prefix() -> String {
+    format!("(hidden {}.", uuid::Uuid::new_v4().simple())
+}
 
 /// Final words that make a name refer to a secret instead of containing one, as in
 /// `DB_PASSWORD_FILE` and `secretName`.

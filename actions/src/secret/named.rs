@@ -72,10 +72,17 @@ pub fn is_prose(value: &str) -> bool {
     PROSE.contains(&word.trim_end_matches('.'))
 }
 
+/// Maximum number of harmless values that can contain each other, as in `auth=auth=auth=`. A deeper
+/// value counts as a secret, because reading all of them would take quadratic time.
+const MAX_NESTED_VALUES: usize = 8;
+
 /// Finds the values in `name=value` and `name: value` in one line.
 /// `above` is the name of the field that contains the line.
 pub fn assigned(line: &str, above: Option<&str>, found: &mut Vec<Range<usize>>) {
+    let line = line.trim_end_matches(['\r', '\n']);
     let mut from = 0;
+    // The ends of the harmless values that contain the current position.
+    let mut harmless: Vec<usize> = Vec::new();
     // The parent field of each open brace: `passwords` in `{"passwords": {"ann": "abc"}}`.
     let mut names = vec![above];
     while let Some(next) = line[from..].find(['=', ':', '{', '}']) {
@@ -91,17 +98,22 @@ pub fn assigned(line: &str, above: Option<&str>, found: &mut Vec<Range<usize>>) 
                 names.pop();
             }
             _ => {
-                if let Some(value) = value_at(line, at, above) {
+                let Some((value, is_secret)) = value_at(line, at, above) else { continue };
+                harmless.retain(|end| *end > at);
+                if is_secret || harmless.len() == MAX_NESTED_VALUES {
                     from = from.max(value.end);
                     found.push(value);
+                } else {
+                    harmless.push(value.end);
                 }
             }
         }
     }
 }
 
-fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<usize>> {
-    let line = line.trim_end_matches(['\r', '\n']);
+/// Returns the position of the value after a separator, and whether that value is a secret.
+/// Returns `None` if the name before the separator does not mean a secret.
+fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<(Range<usize>, bool)> {
     let is_colon = line.as_bytes()[separator] == b':' && !line[separator..].starts_with(":=");
     // Makefiles also assign with `?=` and `+=`.
     let before = &line[..separator];
@@ -141,7 +153,7 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<u
     }
     let words = in_words(name);
     let is_header = words.ends_with("authorization") || words.ends_with("cookie");
-    let is_first = lead.chars().all(|c| c.is_whitespace() || matches!(c, '+' | '-'));
+    let is_first = lead.chars().rev().all(|c| c.is_whitespace() || matches!(c, '+' | '-'));
     let around = lead.chars().last().filter(|c| matches!(c, '"' | '\'' | ';') && unquoted == before);
     let mut value = after.trim_start_matches([' ', '\t']);
     if let Some(literal) = after_type(value).filter(|_| is_colon) {
@@ -154,7 +166,7 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<u
     value = &line[start..];
     // Skip objects and hidden values. Searching for their end would make the total time quadratic.
     if value.starts_with('{') || value.starts_with("(hidden") {
-        return None;
+        return Some((start..start, false));
     }
     if let Some(closing) = closing {
         value = until(value, closing);
@@ -181,7 +193,7 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Range<u
         && !is_no_secret(value)
         && (!is_auth || is_basic(value))
         && (!is_mixed || has(u8::is_ascii_digit) && has(u8::is_ascii_alphabetic));
-    is_secret.then(|| start..start + value.len())
+    Some((start..start + value.len(), is_secret))
 }
 
 /// Returns a header's value without its authentication scheme, which stays visible.

@@ -63,16 +63,15 @@ fn announces(word: &str) -> bool {
 
 /// Returns the position in a shell word where the value of a secret starts.
 fn secret_in(word: &str) -> Option<usize> {
-    word.char_indices().find_map(|(at, c)| {
+    word.char_indices().filter(|(_, c)| *c == '=' || c.is_whitespace()).find_map(|(at, c)| {
         let (name, after) = (last_name(&word[..at]), at + c.len_utf8());
         let is_value = match c {
             '=' => true,
             // White space in a word means that the word is quoted.
-            c if c.is_whitespace() => match word[..at].strip_suffix(':') {
+            _ => match word[..at].strip_suffix(':') {
                 Some(before) => return is_secret_name(last_name(before)).then_some(after),
                 None => name.starts_with("--"),
             },
-            _ => false,
         };
         (is_value && is_secret_name(name)).then_some(after)
     })

@@ -88,6 +88,7 @@ fn details(kind: &str, object: &Value, pod: &Value) -> ObjectDetails {
         claims: claims.into_iter().collect(),
         config_maps: config_maps.into_iter().collect(),
         managed_by: gitops::managed_by(object),
+        helm_release: gitops::helm_release(object),
         contacts: contacts.collect(),
         phase: word(&status["phase"]),
         ..ObjectDetails::default()

@@ -150,6 +150,12 @@ async fn set_image_changes_only_the_named_containers() {
         environment,
         "set-image deploy/checkout app=registry.example/checkout proxy=registry.example/proxy:latest"
     );
+    environment.set("Deployment", "checkout", "/spec/template/spec/containers/0/name", json!("web"));
+    environment.practice.settled().await;
+    let plan = environment.plan("set-image deploy/checkout proxy=proxy:3 web=web:3").await.unwrap();
+    environment.take(&plan.steps).await;
+    let changed = environment.object("Deployment", "checkout");
+    assert_eq!(changed["spec"]["template"]["spec"]["containers"][0]["name"], "web", "the order stays");
 }
 
 #[tokio::test]

@@ -208,7 +208,7 @@ fn shop() -> Vec<Value> {
         json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": meta("web"), "spec": {"replicas": 2, "selector": select("web"), "template": pod_template("web", json!([{"name": "web", "image": "registry.example/web:5"}]))}}),
         json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": meta("db"), "spec": {"replicas": 2, "serviceName": "db", "selector": select("db"), "template": pod_template("db", json!([{"name": "db", "image": "registry.example/db:16"}]))}}),
         json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": meta("agent"), "spec": {"selector": select("agent"), "template": pod_template("agent", json!([{"name": "agent", "image": "registry.example/agent:3"}]))}}),
-        json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": meta("nightly-report"), "spec": {"schedule": "0 3 * * *", "jobTemplate": {"spec": job}}}),
+        json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": meta("nightly-report"), "spec": {"schedule": "0 0 29 2 *", "jobTemplate": {"spec": job}}}),
         json!({"apiVersion": "v1", "kind": "Secret", "metadata": meta("db-login"), "type": "Opaque", "data": {"password": "aHVudGVyMg=="}}),
         json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": meta("checkout-pdb"), "spec": {"minAvailable": 2, "selector": select("checkout")}}),
         json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": meta("db-pdb"), "spec": {"minAvailable": 2, "selector": select("db")}}),

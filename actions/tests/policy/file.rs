@@ -73,9 +73,6 @@ fn errors_have_line_and_column() {
         ("two of one name", format!("{rule}when = 'true'\n{rule}")),
         ("a rule that is never reached", format!("{rule}{}", rule.replace("\"r\"", "\"s\""))),
         ("approve without from", approve.to_string()),
-        ("a group nobody is in", format!("{approve}from = [\"sre\", \"laeds\"]")),
-        ("too few people", format!("{approve}from = [\"leads\"]\nvotes = 2")),
-        ("machines do not count", format!("{approve}from = [\"automation\"]")),
         ("no votes", format!("{approve}from = [\"leads\"]\nvotes = 0")),
         ("a bad duration", format!("{approve}from = [\"leads\"]\nwithin = \"half an hour\"")),
         ("a duration that is too long", format!("{approve}from = [\"leads\"]\nwithin = \"999999h\"")),
@@ -105,7 +102,6 @@ fn errors_have_line_and_column() {
             "an [[on_call]] with the name of a group",
             "[[on_call]]\nname = \"sre\"\nfrom = [\"leads\"]".to_string(),
         ),
-        ("nobody can be on call", "[[on_call]]\nname = \"duty\"\nfrom = [\"automation\"]".to_string()),
         ("a bad schedule", "[[freeze]]\nname = \"f\"\nfrom = \"at six\"\nlasts = \"2h\"".to_string()),
         (
             "a bad zone",

@@ -44,6 +44,32 @@ fn an_invalid_file_is_refused_and_the_old_policy_stays_in_force() {
 }
 
 #[test]
+fn a_file_with_too_few_approvers_takes_effect_with_a_warning() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("policy.toml");
+    let leaver = "[[person]]\nname = 'zoe'\nidentities = ['console:zoe']\ngroups = ['leads', 'dba']\n";
+    for (approvers, warning) in [
+        ("from = ['leads']\nvotes = 2", "too few people are in leads (1 of 2)"),
+        ("from = ['dba', 'automation']", "too few people are in dba or automation (0 of 1)"),
+        ("from = ['dba']", "nobody is in the group 'dba'"),
+        ("from = ['duty']\n[[on_call]]\nname = 'duty'\nfrom = ['dba']", "nobody is in the group 'dba'"),
+    ] {
+        let rule = format!("[[rule]]\nname = 'r'\naction = 'scale'\ndecide = 'approve'\n{approvers}\n");
+        fs::write(&file, format!("{PEOPLE}\n{leaver}{rule}")).unwrap();
+        let handle = PolicyHandle::load(&file).unwrap();
+        assert!(handle.current().warnings().is_empty(), "{approvers}");
+
+        fs::write(&file, format!("{PEOPLE}\n{rule}")).unwrap();
+        assert_eq!(handle.reload(), Ok(true));
+        let policy = handle.current();
+        assert_eq!(policy.who(&"console:zoe".parse().unwrap()), None);
+        assert!(policy.warnings().iter().any(|found| found.message.contains(warning)), "{approvers}");
+        let decision = Case::new("console:ann", "scale").short(&policy);
+        assert!(decision.starts_with("refuse"), "{approvers}: {decision}");
+    }
+}
+
+#[test]
 fn a_missing_file_is_an_error() {
     let error = PolicyHandle::load(Path::new("/nowhere/policy.toml")).err().unwrap();
     assert!(error.to_string().starts_with("/nowhere/policy.toml:1:1: cannot read"), "{error}");

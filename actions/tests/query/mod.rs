@@ -89,7 +89,7 @@ async fn get_shows_workloads_as_kubectl_does() {
     );
     assert_eq!(
         rows(&environment.ask("get cj", Some("shop")).await.unwrap(), &["NAME", "SCHEDULE", "SUSPEND"]),
-        ["nightly-report 0 3 * * * False"]
+        ["nightly-report 0 0 29 2 * False"]
     );
     assert_eq!(rows(&environment.ask("get nodes", Some("shop")).await.unwrap(), &["STATUS"]), ["Ready"; 3]);
 }

@@ -87,7 +87,7 @@ pub fn cron_job() -> serde_json::Value {
     let container = json!({"name": "app", "image": "shop/report:1"});
     json!({
         "apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "nightly", "namespace": NAMESPACE},
-        "spec": {"schedule": "0 3 * * *", "jobTemplate": {"spec": {"template": {"spec": {"restartPolicy": "Never", "containers": [container]}}}}},
+        "spec": {"schedule": "0 0 29 2 *", "jobTemplate": {"spec": {"template": {"spec": {"restartPolicy": "Never", "containers": [container]}}}}},
     })
 }
 
@@ -210,14 +210,13 @@ async fn a_temporary_change_of_lists_is_undone_also_if_the_cluster_stored_other_
     };
     undone_after_restart(env.ask("rollback deploy/checkout --to 1 --for 1h").await).await;
 
-    // The practice cluster ignores the order, so it stores other values than the patch contains.
-    let reorder = |plan: &mut ledger::Plan| {
+    // The cluster sets a removed field to its default, so it stores another value than the patch.
+    let remove_default = |plan: &mut ledger::Plan| {
         let ledger::Step::Patch { body, .. } = &mut plan.steps[0] else { panic!("not a patch") };
-        body["spec"]["template"]["spec"]["$setElementOrder/containers"] =
-            json!([{"name": "proxy"}, {"name": "app"}]);
+        body["spec"]["template"]["spec"]["containers"][0]["terminationMessagePath"] = json!(null);
     };
     let line = "set-image deploy/checkout app=shop/app:debug --for 1h";
-    undone_after_restart(env.ask_with(line, reorder).await).await;
+    undone_after_restart(env.ask_with(line, remove_default).await).await;
 }
 
 #[tokio::test]

@@ -85,7 +85,7 @@ async fn nobody_sees_the_data_of_a_secret() {
     let target = Target::new("prod", Some(NAMESPACE), "Secret", "db-name");
     let versions = env.ledger.versions(&VersionFilter::of(&target, 5)).await.expect("versions");
     assert_eq!(versions.iter().map(|one| one.request).collect::<Vec<_>>(), [Some(id), Some(request.id)]);
-    assert!(versions[0].changes[0].contains("(hidden "), "{versions:?}");
+    assert!(versions[0].changes[0].text.contains("(hidden "), "{versions:?}");
 }
 
 #[tokio::test]
@@ -99,7 +99,7 @@ async fn pods_that_can_take_over_their_node_are_a_high_risk() {
 
     let job = |image: &str| {
         let pod = json!({"hostPID": true, "restartPolicy": "Never", "containers": [{"name": "app", "image": image}]});
-        let spec = json!({"schedule": "0 3 * * *", "jobTemplate": {"spec": {"template": {"spec": pod}}}});
+        let spec = json!({"schedule": "0 0 29 2 *", "jobTemplate": {"spec": {"template": {"spec": pod}}}});
         json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "agent", "namespace": NAMESPACE}, "spec": spec})
     };
     env.practice.apply(job("shop/agent:1"));
@@ -156,7 +156,7 @@ async fn another_image_in_a_cron_job_is_a_high_risk() {
     let env = env.configured(|config| config.kubeconfig.as_mut().expect("a file").set_file_name("admin"));
     let cron_job = |image: &str| {
         let pod = json!({"restartPolicy": "Never", "containers": [{"name": "app", "image": image}]});
-        let spec = json!({"schedule": "0 3 * * *", "jobTemplate": {"spec": {"template": {"spec": pod}}}});
+        let spec = json!({"schedule": "0 0 29 2 *", "jobTemplate": {"spec": {"template": {"spec": pod}}}});
         let metadata = json!({"name": "report", "namespace": NAMESPACE});
         json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": metadata, "spec": spec})
     };

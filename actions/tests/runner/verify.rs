@@ -62,8 +62,8 @@ async fn scaling_is_not_blamed_for_pods_that_were_already_failing() {
     let notes = env.view(id).await.request.plan.blast.notes.join("; ");
     assert!(notes.contains("pods are already failing (1 of 1)"), "{notes}");
     let _runner = env.runner("w1").await;
-    let note = env.ends(id, RequestState::RolledBack).await;
-    assert!(note.contains(". Pods were already failing before this change. Undone"), "{note}");
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(env.replicas("checkout"), 2);
 }
 
 /// Runs the command `line` to fix a Deployment whose rollout has exceeded its progress deadline.
@@ -327,12 +327,15 @@ async fn a_pod_that_the_quota_refuses_is_named_as_the_cause() {
     let _runner = env.runner("w1").await;
     let id = env.ask_with("scale deploy/checkout 5", |plan| plan.verify.within_s = 4).await;
     let cause = "exceeded quota: compute, requested: pods=1, used: pods=3, limited: pods=3";
-    eventually("the cause in the progress", || async {
-        let line = env.view(id).await.run?.progress?;
-        (line.starts_with("3 of 5 pods ready. FailedCreate: ") && line.contains(cause)).then_some(())
+    let progress = eventually("the cause during the verification", || async {
+        let run = env.view(id).await.run?;
+        run.warnings.filter(|warnings| warnings.contains(cause)).and(run.progress)
     })
     .await;
     let note = env.ends(id, RequestState::RolledBack).await;
-    assert!(note.contains("time is up: 3 of 5 pods ready. The cluster says: FailedCreate: "), "{note}");
-    assert!(note.contains(cause), "{note}");
+    assert!(note.contains("time is up: 3 of 5 pods ready"), "{note}");
+    assert!(!note.contains("FailedCreate") && !progress.contains("FailedCreate"), "{note}, {progress}");
+    let run = env.view(id).await.run.unwrap();
+    assert!(run.warnings.unwrap().contains(cause), "the undo keeps the warnings");
+    assert_eq!(run.warnings_namespace.as_deref(), Some(NAMESPACE));
 }

@@ -26,6 +26,9 @@ pub struct Guard {
     /// history for readers who lack them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub past: Vec<Access>,
+    /// Extra permission for the Kubernetes warning events on the card of a request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub events: Option<Access>,
     /// Readers must be allowed to read the requests and incidents of all clusters.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub everything: bool,
@@ -40,14 +43,15 @@ pub struct Guard {
     pub votes: Option<u32>,
 }
 
-/// A part of a card that needs an extra permission: [`Guard::log`], [`Guard::fix`] or
-/// [`Guard::past`].
+/// A part of a card that needs an extra permission: [`Guard::log`], [`Guard::fix`],
+/// [`Guard::past`] or [`Guard::events`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum GuardedPart {
     Log,
     Fix,
     Past,
+    Events,
 }
 
 impl From<Access> for Guard {
@@ -115,14 +119,15 @@ impl Guard {
         all
     }
 
-    /// Adds a permission that readers need for a part of the card. The log and the fix can store
-    /// only one permission each, so a second one applies to the whole card.
+    /// Adds a permission that readers need for a part of the card. Only the history can store
+    /// several permissions. For other parts, a second permission applies to the whole card.
     pub fn require(&mut self, part: GuardedPart, access: Access) {
         let is_stored = |only: &mut Option<Access>| *only.get_or_insert_with(|| access.clone()) == access;
         let all = match part {
             GuardedPart::Log if is_stored(&mut self.log) => return,
             GuardedPart::Fix if is_stored(&mut self.fix) => return,
-            GuardedPart::Log | GuardedPart::Fix => &mut self.needs,
+            GuardedPart::Events if is_stored(&mut self.events) => return,
+            GuardedPart::Log | GuardedPart::Fix | GuardedPart::Events => &mut self.needs,
             GuardedPart::Past => &mut self.past,
         };
         all.push(access);
@@ -134,7 +139,8 @@ impl Guard {
     pub fn parts(&self) -> impl Iterator<Item = (GuardedPart, &Access)> {
         let log = self.log.iter().map(|access| (GuardedPart::Log, access));
         let fix = self.fix.iter().map(|access| (GuardedPart::Fix, access));
-        log.chain(fix).chain(self.past.iter().map(|access| (GuardedPart::Past, access)))
+        let events = self.events.iter().map(|access| (GuardedPart::Events, access));
+        log.chain(fix).chain(events).chain(self.past.iter().map(|access| (GuardedPart::Past, access)))
     }
 
     pub fn is_open(&self) -> bool {
@@ -153,6 +159,12 @@ pub fn fix(request: &Request) -> Access {
         [only] => only.clone(),
         _ => requests(&request.plan.target.cluster),
     }
+}
+
+/// Returns the permission to read the Kubernetes warning events that a request's run has stored.
+pub fn warnings(view: &RequestView) -> Access {
+    let namespace = view.run.as_ref().and_then(|run| run.warnings_namespace.as_deref());
+    Access::events(&view.request.plan.target.cluster, Scope::of(namespace))
 }
 
 /// Returns the permission to read an action's planning errors. Errors of runbooks, `drain`, `apply`

@@ -68,7 +68,12 @@ impl App {
         if guard.is_open() || place.platform() == "console" || is_direct(place) {
             return true;
         }
-        let groups = self.config.room(place).and_then(|room| room.groups.as_ref());
+        self.all_may_read(self.config.room(place).and_then(|room| room.groups.as_ref()), guard, now)
+    }
+
+    /// Whether all members of these groups may read a guarded text. `None` stands for everybody in
+    /// the policy file.
+    pub fn all_may_read(&self, groups: Option<&BTreeSet<String>>, guard: &Guard, now: Timestamp) -> bool {
         let readers = self.policy.current().readers(groups);
         !readers.is_empty() && readers.iter().all(|who| self.may_read(who, guard, now))
     }
@@ -128,18 +133,19 @@ impl App {
     /// Returns the card as a chat room may see it. If somebody in the room may not read the card,
     /// falls back to its attached incident, or else to just its title, cluster and link.
     pub fn card_in(&self, place: &Place, card: Card, now: Timestamp) -> Card {
-        let mut card = match self.config.room(place) {
+        let card = match self.config.room(place) {
             Some(room) => with_allowed_buttons(room, card),
             None => card,
         };
-        let incident = card.incident.take();
-        let incident = incident.filter(|incident| self.room_may_read(place, &incident.guard, now));
-        let incident = incident.map(|incident| self.card_in(place, *incident, now));
-        if !self.room_may_read(place, &card.guard, now) {
-            return incident.unwrap_or_else(|| title_and_link(card));
-        }
-        let card = readable_parts(card, |access| self.room_may_read(place, &access.clone().into(), now));
-        Card { incident: incident.map(Box::new), ..card }
+        readable_card(card.clone(), &|guard| self.room_may_read(place, guard, now))
+            .unwrap_or_else(|| title_and_link(card))
+    }
+
+    /// Returns the parts of a card that every possible reader of a direct conversation may read.
+    /// Use it if Petrel does not know who is in the conversation.
+    pub fn card_for_anybody_in(&self, place: &Place, card: Card, now: Timestamp) -> Option<Card> {
+        let groups = self.config.room(place).and_then(|room| room.groups.as_ref());
+        readable_card(card, &|guard| self.all_may_read(groups, guard, now))
     }
 
     /// Whether everybody in a room may read a whole answer. If not, Petrel sends the answer only to
@@ -179,6 +185,15 @@ impl App {
         identity::cluster_for(&who.person, &policy, &cluster).map_err(|error| refused(error.to_string()))
     }
 
+    /// Removes the Kubernetes warning events of a request's run if `who` may not read events.
+    pub fn without_hidden_events(&self, who: &Who, mut view: RequestView, now: Timestamp) -> RequestView {
+        let access = guard::warnings(&view);
+        if let Some(run) = &mut view.run {
+            run.warnings.take_if(|_| self.may_query(who, &access, now).is_err());
+        }
+        view
+    }
+
     pub async fn view_for(
         &self,
         who: &Who,
@@ -186,7 +201,8 @@ impl App {
         now: Timestamp,
     ) -> Result<Option<RequestView>, LedgerError> {
         let view = self.ledger.view(id).await?;
-        Ok(view.filter(|view| self.may_read(who, &Guard::view(view), now)))
+        let view = view.filter(|view| self.may_read(who, &Guard::view(view), now));
+        Ok(view.map(|view| self.without_hidden_events(who, view, now)))
     }
 
     /// Returns the requests that `who` may read, newest first.
@@ -343,20 +359,12 @@ impl<T> Page<T> {
     }
 }
 
-fn is_direct(place: &Place) -> bool {
+pub fn is_direct(place: &Place) -> bool {
     match (place.platform(), place.room().split_once(':')) {
         ("slack", Some((_, channel))) => channel.starts_with('D'),
         ("discord", Some((guild, _))) => guild == crate::config::discord::DIRECT,
         _ => false,
     }
-}
-
-/// Removes the earlier request from the card of `request` in a direct message, unless the request
-/// was made there. [`App::card_in`] hides nothing in direct messages, and an approver who votes in
-/// one may have no permission to read other requests.
-pub fn request_card_in(place: &Place, request: &Request, card: Card) -> Card {
-    let is_foreign = is_direct(place) && request.ask.place.as_ref() != Some(place);
-    if is_foreign { card.without(GuardedPart::Past) } else { card }
 }
 
 /// Whether a room lets people click a button.
@@ -382,8 +390,17 @@ pub fn with_allowed_buttons(room: &Room, mut card: Card) -> Card {
     card
 }
 
-/// Removes the log lines, the fix and the earlier changes if the reader lacks the permission for
-/// them.
+/// Returns the readable parts of a card, or else of its attached incident.
+fn readable_card(mut card: Card, may: &dyn Fn(&Guard) -> bool) -> Option<Card> {
+    let incident = card.incident.take().and_then(|incident| readable_card(*incident, may));
+    if !may(&card.guard) {
+        return incident;
+    }
+    let card = readable_parts(card, |access| may(&Guard::from(access.clone())));
+    Some(Card { incident: incident.map(Box::new), ..card })
+}
+
+/// Removes each guarded part of a card for which the reader lacks the permission.
 fn readable_parts(card: Card, may: impl Fn(&Access) -> bool) -> Card {
     let refused = card.guard.parts().filter(|&(_, access)| !may(access));
     let hidden: Vec<GuardedPart> = refused.map(|(part, _)| part).collect();
@@ -453,18 +470,6 @@ mod tests {
             let labels: Vec<&str> = card.fields.iter().map(|(label, _)| label.as_str()).collect();
             assert_eq!((labels, card.code.is_some()), (shown, has_code), "{allowed}");
             assert!(card.buttons.is_empty(), "readers without the permission see no button about the past");
-        }
-    }
-
-    #[test]
-    fn a_direct_message_names_an_earlier_request_only_to_the_requester() {
-        let mut request = ledger::testing::request("checkout", ledger::testing::needs(2));
-        request.ask.place = Some(Place("slack:T1:DANN".into()));
-        let fields = vec![("Earlier request".to_string(), "x".to_string())];
-        let card = Card { fields, ..Card::titled(Tone::Waiting, "Scale") };
-        for (place, count) in [("slack:T1:DANN", 1), ("slack:T1:C1", 1), ("slack:T1:DBOB", 0)] {
-            let shown = request_card_in(&Place(place.into()), &request, card.clone());
-            assert_eq!(shown.fields.len(), count, "{place}");
         }
     }
 

@@ -431,6 +431,7 @@ impl Card {
 
 pub const IMPACT: &str = "Impact";
 pub const WARNING: &str = "Warning";
+pub const TAKEN_OVER: &str = "Taken over";
 pub const STARTS: &str = "Starts";
 pub const WHY: &str = "Why";
 pub const REQUESTED_BY: &str = "Requested by";
@@ -454,6 +455,10 @@ pub enum GuardedField {
     HelpedBefore,
     /// Another request for the same target that waits for approval.
     EarlierRequest,
+    /// The person who has taken over the incident of a fix that waits for approval.
+    TakenOver,
+    /// The Kubernetes warning events of a workload that a request verifies.
+    Warnings,
 }
 
 impl GuardedField {
@@ -468,6 +473,8 @@ impl GuardedField {
             GuardedField::ChangedSince => "Changed since",
             GuardedField::HelpedBefore => "Helped before",
             GuardedField::EarlierRequest => "Earlier request",
+            GuardedField::Warnings => "Kubernetes warnings",
+            GuardedField::TakenOver => TAKEN_OVER,
         }
     }
 
@@ -478,18 +485,30 @@ impl GuardedField {
         if label == "Reason" {
             return Some(WhyFixesStopped);
         }
-        let all = [LogOf, Fix, WhyFixesStopped, ChangedBefore, ChangedSince, HelpedBefore, EarlierRequest];
+        let all = [
+            LogOf,
+            Fix,
+            WhyFixesStopped,
+            ChangedBefore,
+            ChangedSince,
+            HelpedBefore,
+            EarlierRequest,
+            TakenOver,
+            Warnings,
+        ];
         all.into_iter().find(|field| field.label() == label)
     }
 
     fn part(self) -> GuardedPart {
         match self {
             GuardedField::LogOf => GuardedPart::Log,
+            GuardedField::Warnings => GuardedPart::Events,
             GuardedField::Fix | GuardedField::WhyFixesStopped => GuardedPart::Fix,
             GuardedField::ChangedBefore
             | GuardedField::ChangedSince
             | GuardedField::HelpedBefore
-            | GuardedField::EarlierRequest => GuardedPart::Past,
+            | GuardedField::EarlierRequest
+            | GuardedField::TakenOver => GuardedPart::Past,
         }
     }
 
@@ -555,6 +574,7 @@ mod tests {
             (GuardedField::ChangedSince, "Changed since", GuardedPart::Past),
             (GuardedField::HelpedBefore, "Helped before", GuardedPart::Past),
             (GuardedField::EarlierRequest, "Earlier request", GuardedPart::Past),
+            (GuardedField::Warnings, "Kubernetes warnings", GuardedPart::Events),
         ] {
             let mut card = Card::titled(Tone::Bad, "Sick");
             card.insert_guarded(0, field, "x".into(), vec![access.clone(), access.clone()]);

@@ -16,6 +16,6 @@ pub mod visible;
 pub use button_token::{ButtonToken, InvalidButtonToken};
 pub use card::{
     Button, ButtonAction, ButtonStyle, Card, ClusterBadge, Code, CodeLanguage, GuardedField, News, Picture,
-    Piece, STARTS, StepLine, StepLineState, Table, Tone, WARNING, pieces, quoted,
+    Piece, STARTS, StepLine, StepLineState, TAKEN_OVER, Table, Tone, WARNING, pieces, quoted,
 };
 pub use listed::ListedRequest;

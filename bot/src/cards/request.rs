@@ -2,11 +2,12 @@
 //! list.
 
 use crate::access::needs::wanted_votes;
-use crate::access::{Guard, GuardedPart};
+use crate::access::{Guard, GuardedPart, guard};
 use crate::app::App;
 use crate::cards::card::{Button, ButtonAction, ButtonStyle, CAN_APPROVE, Card, GuardedField, ON_CALL_NOW};
 use crate::cards::{draw, objective, picture, visible::without_markup};
 use actions::policy::Who;
+use heal::{incident::Incident, react::incident_of};
 use jiff::Timestamp;
 use ledger::{LedgerError, Request, RequestFilter, RequestState, RequestView, Target};
 
@@ -22,7 +23,8 @@ pub async fn with_picture(app: &App, view: &RequestView, now: Timestamp) -> Card
 }
 
 /// Draws the card of a request like [`request`]. While the request waits for approval, also names
-/// an earlier waiting request for the same target, to readers who may see it (G13).
+/// an earlier waiting request for the same target, to readers who may see it (G13). The card of a
+/// rule's fix also gets the warning of [`warn_of_takeover`].
 pub async fn with_earlier(app: &App, view: &RequestView, now: Timestamp) -> Card {
     let mut card = request(app, view, now);
     if view.request.state == RequestState::Awaiting
@@ -31,7 +33,31 @@ pub async fn with_earlier(app: &App, view: &RequestView, now: Timestamp) -> Card
     {
         tracing::warn!(%error, "could not read the earlier requests for a card");
     }
+    if let Some(id) = incident_of(&view.request).filter(|_| offers_approval(&card)) {
+        match app.ledger.incident(id).await {
+            Ok(Some((incident, _))) => warn_of_takeover(&mut card, &view.request, &incident),
+            Ok(None) => {}
+            Err(error) => tracing::warn!(%error, "could not read the incident for a card"),
+        }
+    }
     card
+}
+
+fn offers_approval(card: &Card) -> bool {
+    card.buttons.iter().any(|button| button.is(ButtonAction::Approve))
+}
+
+/// Warns the approvers of a fix if somebody other than its requester has taken over the incident.
+/// Only readers of the incident see the warning (G13).
+pub fn warn_of_takeover(card: &mut Card, fix: &Request, incident: &Incident) {
+    if let Some(by) = incident.attended_by()
+        && by != fix.ask.person.0
+        && incident.end.is_none()
+        && offers_approval(card)
+    {
+        let text = format!("{by} has taken over this incident. Ask them before you approve.");
+        card.insert_guarded(0, GuardedField::TakenOver, text, vec![guard::incident(&incident.group)]);
+    }
 }
 
 async fn name_earlier(app: &App, own: &Request, card: &mut Card, now: Timestamp) -> Result<(), LedgerError> {

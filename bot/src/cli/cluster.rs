@@ -2,7 +2,7 @@
 //! cluster. `petrel cluster remove` undoes both.
 
 use super::configured::Configured;
-use crate::config::{CLUSTER_FILE, is_name};
+use crate::config::{CLUSTER_FILE, Config, is_name};
 use actions::account;
 use actions::cluster::{ClusterConfig, Clusters};
 use actions::policy::{Policy, PolicyHandle};
@@ -212,9 +212,14 @@ impl Remove {
              if there are any, undo them by hand"
         );
         if let (Some(admin), Some(context)) = (admin, &self.context) {
-            account::disable(&admin)
-                .await
-                .with_context(|| format!("cannot disable the account with context {context}"))?;
+            let failed = || format!("cannot disable the account with context {context}");
+            if let Some(other) = home.user_of(&admin).await.with_context(failed)? {
+                println!(
+                    "kept the account petrel/petrel with its roles and its token, because {other} uses it"
+                );
+                return Ok(());
+            }
+            account::disable(&admin).await.with_context(failed)?;
             println!("deleted the roles and the token of the account petrel/petrel with context {context}");
         }
         Ok(())
@@ -270,7 +275,7 @@ impl ConfigLocation {
 
     async fn policy(&self) -> Result<Arc<Policy>> {
         let Some(cluster) = self.cluster()? else {
-            return Ok(PolicyHandle::load(&self.configured.load_offline()?.policy)?.current());
+            return Ok(PolicyHandle::load(&Config::policy_file(&self.configured.config)?)?.current());
         };
         let text =
             account::text(&cluster, &self.namespace, &objects_of(&self.release), "policy.toml").await?;
@@ -287,6 +292,26 @@ impl ConfigLocation {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
             text => text.with_context(|| format!("cannot read {}", file.display())),
         }
+    }
+
+    /// Returns a registered name that signs in with the token of Petrel's account in this cluster.
+    async fn user_of(&self, admin: &ClusterConfig) -> Result<Option<String>> {
+        let token = account::token(admin).await?;
+        let files: Vec<String> = match self.cluster()? {
+            Some(cluster) => account::secret_keys(&cluster, &self.namespace, &self.secret()).await?,
+            None => {
+                // Append the dot, because the folder is an empty path for the working directory.
+                let entries = fs::read_dir(self.folder().join("."))?.flatten();
+                entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
+            }
+        };
+        for name in files.iter().filter_map(|file| file.strip_suffix(CLUSTER_FILE)) {
+            let [credentials, _] = files_of(name);
+            if !token.is_empty() && self.read(&credentials).await?.contains(&token) {
+                return Ok(Some(name.into()));
+            }
+        }
+        Ok(None)
     }
 
     async fn register(&self, name: &str, files: &[(String, String)]) -> Result<()> {

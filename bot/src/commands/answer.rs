@@ -180,7 +180,7 @@ async fn dispatch(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
         OwnCommand::Release => releases::show(app, caller, command).await,
         OwnCommand::Approve => decide::typed_vote(app, caller, command, Verdict::Approve).await,
         OwnCommand::Deny => decide::typed_vote(app, caller, command, Verdict::Deny).await,
-        OwnCommand::Cancel | OwnCommand::HandBack => decide::typed_cancel(app, caller, command).await,
+        OwnCommand::Cancel | OwnCommand::EndEarly => decide::typed_cancel(app, caller, command).await,
         OwnCommand::PullRequest => pull_request::typed(app, caller, command).await,
         OwnCommand::Retry => decide::typed_answer(app, caller, command, RunChoice::Retry).await,
         OwnCommand::Skip => decide::typed_answer(app, caller, command, RunChoice::Skip).await,

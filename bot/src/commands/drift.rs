@@ -65,7 +65,7 @@ fn table(found: &[Drift]) -> Card {
             newest.cluster.clone(),
             newest.manager.clone(),
             draw::time(newest.at),
-            newest.changes.join("; "),
+            newest.summary(),
         ]
     };
     let show = |(at, drift): (usize, &Drift)| {
@@ -228,7 +228,7 @@ mod tests {
                 at: jiff::Timestamp::UNIX_EPOCH,
                 manager: "kubectl".into(),
                 request: None,
-                changes: vec!["replicas 3 → 1".into()],
+                changes: Vec::new(),
             },
             approved: 1,
         };

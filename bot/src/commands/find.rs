@@ -175,8 +175,7 @@ fn change(version: &ObjectVersion) -> String {
         Some(request) => format!("request {}", request.short()),
         None => version.manager.clone(),
     };
-    let what =
-        if version.changes.is_empty() { "first known version".into() } else { version.changes.join("; ") };
+    let what = if version.changes.is_empty() { "first known version".into() } else { version.summary() };
     format!("{} by {by}: {what}", draw::time(version.at))
 }
 

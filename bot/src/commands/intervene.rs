@@ -27,7 +27,13 @@ pub async fn intervene(
         Allowed::No(reply) => return Ok(reply),
     };
     Ok(match people::intervene(&app.healer, actor, &who.person, id, intervention, now).await? {
-        Intervened::Done => Reply::private(Card::titled(Tone::Good, said(intervention, id))),
+        Intervened::Done => {
+            // The cards of a waiting fix warn of a takeover, also in rooms without the incident.
+            if let Some(fix) = app.ledger.incident(id).await?.and_then(|(_, handling)| handling.request) {
+                app.ledger.redraw(&[fix]).await?;
+            }
+            Reply::private(Card::titled(Tone::Good, said(intervention, id)))
+        }
         Intervened::NotFound => Reply::private_error(no_such()),
         Intervened::Refused(refusal) => Reply::private_error(Card {
             text: Some(refusal.to_string()),

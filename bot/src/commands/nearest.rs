@@ -249,6 +249,26 @@ async fn similar(
     lines
 }
 
+/// Returns the workloads whose name is most similar to the first word of a search. The other words
+/// and filters of the search still apply.
+pub async fn similar_workloads(
+    app: &App,
+    who: &Who,
+    mut search: InventoryFilter,
+    now: Timestamp,
+) -> Vec<KnownObject> {
+    let Some(text) = search.text.take() else { return Vec::new() };
+    let (name, rest) = text.split_once(' ').map_or((text.as_str(), None), |(name, rest)| (name, Some(rest)));
+    if search.kinds.is_empty() {
+        search.kinds = WORKLOADS.map(String::from).to_vec();
+    }
+    let objects = InventoryFilter { text: rest.map(String::from), limit: MAX_COMPARED_OBJECTS, ..search };
+    let mut found = app.objects_for(who, objects, now).await.unwrap_or_default();
+    let near = nearest(name, found.iter().map(|one| one.name.as_str())).map(String::from);
+    found.retain(|one| near.as_ref() == Some(&one.name));
+    found
+}
+
 /// Returns `line` for each of the objects, if the result is a valid command.
 fn moved_to(line: &str, found: &[KnownObject], context: &ParseContext<'_>) -> Vec<String> {
     let moved = |KnownObject { cluster, namespace, kind, name, .. }: &KnownObject| {

@@ -56,7 +56,7 @@ async fn list(app: &App, caller: &Caller, target: &Target) -> Result<Card, Stop>
             format!("{}, request {}{why}", request.ask.person, request.id.short())
         };
         let by = request.map_or_else(|| version.manager.clone(), by);
-        vec![version.number.to_string(), draw::time(version.at), by, version.changes.join("; ")]
+        vec![version.number.to_string(), draw::time(version.at), by, version.summary()]
     };
     let (kind, name, newest) = (target.kind.to_lowercase(), &target.name, versions[0].number);
     Ok(Card {

@@ -40,7 +40,7 @@ pub(super) struct RawConfig {
     #[serde(default)]
     database: RawDatabase,
     #[serde(default)]
-    policy: RawPolicy,
+    pub(super) policy: RawPolicy,
     #[serde(default, rename = "cluster")]
     clusters: Vec<ClusterConfig>,
     #[serde(default, rename = "room")]
@@ -112,8 +112,16 @@ struct RawDatabase {
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RawPolicy {
+pub(super) struct RawPolicy {
     file: Option<PathBuf>,
+}
+
+impl RawPolicy {
+    pub(super) fn resolve(self, base: &Path) -> Result<PathBuf, String> {
+        let file =
+            self.file.ok_or("[policy] needs file = \"policy.toml\"; docs/POLICY.md shows an example")?;
+        Ok(base.join(file))
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -303,10 +311,7 @@ impl RawConfig {
         let from = Sources { base, env };
         let server = self.server.resolve()?;
         let database = self.database.resolve(from)?;
-        let policy = self
-            .policy
-            .file
-            .ok_or("[policy] needs file = \"policy.toml\"; docs/POLICY.md shows an example")?;
+        let policy = self.policy.resolve(base)?;
         let clusters = resolve_clusters(self.clusters, base)?;
         let names: Vec<String> = clusters.iter().map(|cluster| cluster.name.clone()).collect();
         let schedules = self.schedules.into_iter().map(|schedule| schedule.resolve(&names));
@@ -330,7 +335,7 @@ impl RawConfig {
             file: file.to_path_buf(),
             server,
             database,
-            policy: base.join(policy),
+            policy,
             clusters,
             rooms,
             people: people.into_iter().map(|(person, token)| ConsolePerson { person, token }).collect(),

@@ -49,6 +49,15 @@ impl Config {
         set_globals_and_resolve(file, &read(file)?, &env, |raw| raw.with_clusters(added).without_interfaces())
     }
 
+    /// Returns the path of the policy file, and installs the runbooks that its rules can name.
+    /// Does not validate other settings, so they may name a cluster that is not registered yet.
+    pub fn policy_file(file: &Path) -> Result<PathBuf, ConfigError> {
+        resolve(file, &read(file)?, &|name| std::env::var(name).ok(), |raw, base| {
+            raw.set_globals(base)?;
+            raw.policy.resolve(base)
+        })
+    }
+
     /// Parses a configuration from a text. `env` returns environment variables.
     pub fn parse(
         file: &Path,

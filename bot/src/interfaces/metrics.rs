@@ -33,6 +33,8 @@ pub async fn serve(app: App, listener: TcpListener) {
 }
 
 async fn read_database(app: &App) -> Result<Gauges, LedgerError> {
+    // A read-only database counts as down.
+    app.ledger.ping().await?;
     if let Some(stream) = &app.config.audit_stream {
         app.metrics.audit_stream_delay.set(app.ledger.audit_delay_s(&stream.to.url).await?);
     }
@@ -51,7 +53,7 @@ async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response,
     let text = match tokio::time::timeout(DATABASE_PATIENCE, read_database(&app)).await {
         Ok(Ok(gauges)) => app.metrics.text(&gauges),
         Ok(Err(error)) => {
-            tracing::warn!(%error, "cannot read metrics from the database");
+            tracing::warn!(%error, "the metrics report the database as down");
             app.metrics.text_without_database()
         }
         Err(_) => {

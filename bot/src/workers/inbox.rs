@@ -199,7 +199,12 @@ async fn attempt(app: &App, inbound: &Inbound) -> Result<Handled, LedgerError> {
             // Show the card in this room too, because the person may have typed a decision about a
             // request from another room.
             if request.ask.place.as_ref() != Some(&inbound.place) {
-                app.ledger.show(request.id, &inbound.place).await?;
+                if access::is_direct(&inbound.place) {
+                    // Name the recipient, so that each edit shows only what that person may read.
+                    app.ledger.show_to(request.id, &inbound.actor).await?;
+                } else {
+                    app.ledger.show(request.id, &inbound.place).await?;
+                }
             }
             match request.ask.key == key(inbound) {
                 true => Handled::Shown,
@@ -304,21 +309,33 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
             about_incident(Intervention::Silence { lasts: SILENCE, why: "from its card".into() }).await
         }
         ButtonAction::AcceptDrift | ButtonAction::Restore => {
-            let Some(who) = app.gate.who(actor).await? else {
-                return Ok(Reply::Refused(app.gate.stranger(actor)));
-            };
-            let (key, place) = (key(inbound), Some(inbound.place.clone()));
-            let caller = Caller { actor: actor.clone(), who, place, key, now };
-            match drift::click(app, &caller, action, subject.as_object(), digest).await {
-                Ok(Clicked::Command(typed)) => {
-                    let (id, place) = (RequestId(inbound.id.0), caller.place.as_ref());
-                    answer_line(app, id, actor, place, &caller.key, &typed, now).await
-                }
-                Ok(Clicked::Answered(reply)) | Err(Stop::Reply(reply)) => Ok(reply),
-                Err(Stop::Ledger(error)) => Err(error),
-            }
+            click_on_drift(app, inbound, action, subject, digest).await
         }
         ButtonAction::Details => details(app, actor, subject, now).await,
+    }
+}
+
+/// Handles the buttons that accept an unapproved change or restore the approved version.
+async fn click_on_drift(
+    app: &App,
+    inbound: &Inbound,
+    action: ButtonAction,
+    subject: SubjectId,
+    digest: &str,
+) -> Result<Reply, LedgerError> {
+    let (actor, now) = (&inbound.actor, inbound.at);
+    let Some(who) = app.gate.who(actor).await? else {
+        return Ok(Reply::Refused(app.gate.stranger(actor)));
+    };
+    let (key, place) = (key(inbound), Some(inbound.place.clone()));
+    let caller = Caller { actor: actor.clone(), who, place, key, now };
+    match drift::click(app, &caller, action, subject.as_object(), digest).await {
+        Ok(Clicked::Command(typed)) => {
+            let (id, place) = (RequestId(inbound.id.0), caller.place.as_ref());
+            answer_line(app, id, actor, place, &caller.key, &typed, now).await
+        }
+        Ok(Clicked::Answered(reply)) | Err(Stop::Reply(reply)) => Ok(reply),
+        Err(Stop::Ledger(error)) => Err(error),
     }
 }
 

@@ -5,7 +5,7 @@
 //! room has a limit of concurrent deliveries, so that a slow room does not delay others.
 
 use super::last_drawn::LastDrawn;
-use crate::access::request_card_in;
+use crate::access::is_direct;
 use crate::app::App;
 use crate::cards::{Card, Tone, draw, incident, request};
 use crate::interfaces::platform::{ChatPlatform, FailureKind, Undelivered};
@@ -262,16 +262,31 @@ async fn tell_requester(app: &App, delivery: &Delivery) -> Result<(), LedgerErro
     else {
         return Ok(());
     };
-    let about = |prefix| key.strip_prefix(prefix)?.split(':').next()?.parse().ok();
-    let Some(id) = [NEWS, "question:", "unknown:"].into_iter().find_map(about) else { return Ok(()) };
-    let view = app.ledger.view(id).await?;
-    if let Some(ask) =
-        view.map(|view| view.request.ask).filter(|ask| ask.place.as_ref() == Some(&delivery.place))
+    if let Some(actor) = requester(app, delivery).await?
+        && let Ok(card) = serde_json::from_value::<Card>(card.clone())
     {
-        let place = Place::direct(&ask.actor);
-        app.ledger.post(&format!("{key}:requester"), &place, Some(&ask.actor), card).await?;
+        let card = draw::json(&personal(app, &actor, card).await?);
+        app.ledger.post(&format!("{key}:requester"), &Place::direct(&actor), Some(&actor), &card).await?;
     }
     Ok(())
+}
+
+/// Returns the id of the request that a card shows, or that a message reports on. A message about
+/// an incident has the incident's id in its key, for which no request exists.
+fn about(delivery: &Delivery) -> Option<RequestId> {
+    if let CardSubject::Request(id) = &delivery.subject {
+        return Some(*id);
+    }
+    let key = delivery.key.as_deref()?;
+    let id = |prefix: &str| key.strip_prefix(prefix)?.split(':').next()?.parse::<RequestId>().ok();
+    [NEWS, "question:", "unknown:"].into_iter().find_map(id)
+}
+
+/// Returns who made the request of a delivery, if they made it in the room of that delivery.
+async fn requester(app: &App, delivery: &Delivery) -> Result<Option<Actor>, LedgerError> {
+    let Some(id) = about(delivery) else { return Ok(None) };
+    let ask = app.ledger.view(id).await?.map(|view| view.request.ask);
+    Ok(ask.filter(|ask| ask.place.as_ref() == Some(&delivery.place)).map(|ask| ask.actor))
 }
 
 async fn draw_card(app: &App, delivery: &Delivery) -> Result<Card, String> {
@@ -280,11 +295,7 @@ async fn draw_card(app: &App, delivery: &Delivery) -> Result<Card, String> {
         CardSubject::Request(id) => {
             let view = app.ledger.view(*id).await.map_err(|error| error.to_string())?;
             let view = view.ok_or("its request does not exist")?;
-            let card = request::with_picture(app, &view, Timestamp::now()).await;
-            Ok(match delivery.only_for {
-                None => request_card_in(&delivery.place, &view.request, card),
-                Some(_) => card,
-            })
+            Ok(request::with_picture(app, &view, Timestamp::now()).await)
         }
         CardSubject::Incident(id) => {
             let card = incident::incident(app, *id, false, Timestamp::now()).await;
@@ -292,12 +303,25 @@ async fn draw_card(app: &App, delivery: &Delivery) -> Result<Card, String> {
             card.ok_or_else(|| "its incident does not exist".into())
         }
     }?;
-    match (&delivery.only_for, &delivery.subject) {
-        (None, _) => Ok(app.card_in(&delivery.place, card, Timestamp::now())),
+    for_readers(app, delivery, card).await.map_err(|error| error.to_string())
+}
+
+/// Returns a card without the parts that the readers of a delivery may not see (G13).
+async fn for_readers(app: &App, delivery: &Delivery, card: Card) -> Result<Card, LedgerError> {
+    let (place, now) = (&delivery.place, Timestamp::now());
+    let card = match (&delivery.only_for, &delivery.subject) {
         // A stored card was drawn for its recipient, so it needs no filtering.
-        (Some(_), CardSubject::Fixed(_)) => Ok(card),
-        (Some(actor), _) => personal(app, actor, card).await,
-    }
+        (Some(_), CardSubject::Fixed(_)) => return Ok(card),
+        (Some(actor), _) => return personal(app, actor, card).await,
+        (None, _) if !is_direct(place) => card,
+        // The answer to a command in a direct conversation was drawn for the person who asked.
+        (None, CardSubject::Fixed(_)) if about(delivery).is_none() => card,
+        (None, _) => match requester(app, delivery).await? {
+            Some(actor) => personal(app, &actor, card).await?,
+            None => app.card_for_anybody_in(place, card, now).unwrap_or_else(hidden),
+        },
+    };
+    Ok(app.card_in(place, card, now))
 }
 
 /// Draws a message from the ledger: a notice of healing, the message of a run, or a stored card.
@@ -314,13 +338,18 @@ async fn draw_fixed(app: &App, content: &Value) -> Result<Card, String> {
 }
 
 /// Returns a card without the parts that this person may not see.
-async fn personal(app: &App, actor: &Actor, card: Card) -> Result<Card, String> {
-    let who = app.gate.who(actor).await.map_err(|error| error.to_string())?;
-    let shown = who.and_then(|who| app.card_for(&who, card.clone(), Timestamp::now()));
-    Ok(shown.unwrap_or_else(|| Card {
-        text: Some("You no longer have permission to read this.".into()),
-        ..Card::titled(Tone::Neutral, card.title)
-    }))
+async fn personal(app: &App, actor: &Actor, card: Card) -> Result<Card, LedgerError> {
+    let who = app.gate.who(actor).await?;
+    Ok(who.and_then(|who| app.card_for(&who, card, Timestamp::now())).unwrap_or_else(hidden))
+}
+
+/// Returns the message that replaces a card which its reader may not see. It omits even the title:
+/// the card of a fix later shows its incident, whose title names the alerts.
+fn hidden() -> Card {
+    Card {
+        text: Some("Type `requests --all` to list the requests that you may read.".into()),
+        ..Card::titled(Tone::Neutral, "Details are hidden")
+    }
 }
 
 /// Returns the delay before the next attempt: from 200 ms, doubling, up to a minute.

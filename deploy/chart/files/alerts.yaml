@@ -50,8 +50,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: Petrel's database does not answer
-          description: No replica can read the database, so people cannot approve changes and Petrel heals nothing. Petrel's log says why. Petrel continues when the database is back.
+          summary: Petrel's database does not answer or is read-only
+          description: No replica can write to the database, so people cannot approve changes and Petrel heals nothing. Petrel's log says why. Petrel continues when the database is back.
 
       # The gauge drops while another replica takes a run over. `max_over_time` covers that gap.
       - alert: PetrelUndoOverdue

@@ -44,7 +44,7 @@ rules:
   - {apiGroups: [""], resources: [pods], verbs: [get, list, watch]}
   # logs
   - {apiGroups: [""], resources: [pods/log], verbs: [get]}
-  # describe, get, inspect, watching
+  # most commands
   - {apiGroups: [""], resources: [resourcequotas], verbs: [get, list, watch]}
   # describe, get
   - {apiGroups: [""], resources: [serviceaccounts], verbs: [get, list]}

@@ -45,14 +45,23 @@ pub struct Rules {
     pub warnings: Vec<String>,
 }
 
+/// Returns a short hash of the names and texts of rule files.
+fn version_of(files: &[&RuleFile]) -> String {
+    let mut hash = Sha256::new();
+    for part in files.iter().flat_map(|file| [&file.name, &file.source]) {
+        hash.update((part.len() as u64).to_be_bytes());
+        hash.update(part);
+    }
+    hex::encode(&hash.finalize()[..6])
+}
+
 impl Rules {
     /// Compiles rule files in the alphabetical order of their names.
     /// If one file has an error, none is loaded.
     pub fn load(files: &[RuleFile], catalogue: &Catalogue) -> Result<Rules, RuleErrors> {
         let mut files: Vec<&RuleFile> = files.iter().collect();
         files.sort_by(|a, b| a.name.cmp(&b.name));
-        let mut rules = Rules::default();
-        let mut hash = Sha256::new();
+        let mut rules = Rules { version: version_of(&files), ..Rules::default() };
         let mut reports = Vec::new();
         let mut places: BTreeMap<String, (&str, _)> = BTreeMap::new();
         let mut named: BTreeMap<(&str, String), &str> = BTreeMap::new();
@@ -64,10 +73,6 @@ impl Rules {
         rules.runbooks = runbooks.map(|runbook| compile(&runbook.value)).collect();
         let catalogue = &catalogue.with(&built_in::all(&rules.runbooks));
         for (file, (tree, mut problems)) in files.into_iter().zip(parsed) {
-            for part in [&file.name, &file.source] {
-                hash.update((part.len() as u64).to_be_bytes());
-                hash.update(part);
-            }
             problems.extend(check(&tree, catalogue));
             let runbooks = tree.runbooks.iter().map(|runbook| ("runbook", &runbook.value.name));
             let inspections = tree.inspections.iter().map(|one| ("inspection", &one.value.name));
@@ -116,7 +121,6 @@ impl Rules {
                 }
             }
         }
-        rules.version = hex::encode(&hash.finalize()[..6]);
         if reports.is_empty() { Ok(rules) } else { Err(RuleErrors { reports }) }
     }
 

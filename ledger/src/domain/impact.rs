@@ -55,6 +55,9 @@ pub struct BlastRadius {
     /// Whether pods were already failing when Petrel made the plan.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_failing: bool,
+    /// The warning in `notes` which says that the change or its undo deletes volume claims.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_loss: Option<String>,
 }
 
 impl BlastRadius {

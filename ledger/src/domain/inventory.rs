@@ -74,6 +74,9 @@ pub struct ObjectDetails {
     /// The GitOps tool that manages the object, such as `Argo CD (application shop)`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub managed_by: Option<String>,
+    /// The name of the Helm release, if Helm manages the object without a GitOps tool.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub helm_release: Option<String>,
     /// Annotations that name the people responsible, such as `team` and `owner`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub contacts: BTreeMap<String, String>,
@@ -127,14 +130,20 @@ pub struct ObjectVersion {
     pub manager: String,
     /// Petrel's request that changed the object.
     pub request: Option<RequestId>,
-    /// Differences from the previous version, such as `image of app: shop/web:1 → shop/web:2`.
-    /// Empty for the first version.
-    pub changes: Vec<String>,
+    /// Differences from the previous version. Empty for the first version.
+    pub changes: Vec<FieldDifference>,
+}
+
+impl ObjectVersion {
+    /// Describes all differences from the previous version in one line.
+    pub fn summary(&self) -> String {
+        self.changes.iter().map(|change| change.text.as_str()).collect::<Vec<_>>().join("; ")
+    }
 }
 
 impl SeenConfiguration {
     /// Describes the differences from an earlier configuration. Empty if there are none.
-    pub fn changes(&mut self, before: &Value) -> Vec<String> {
+    pub fn changes(&mut self, before: &Value) -> Vec<FieldDifference> {
         if self.is_scaled && !self.doc["spec"].is_null() {
             self.doc["spec"]["replicas"] = before["spec"]["replicas"].clone();
         }
@@ -142,9 +151,17 @@ impl SeenConfiguration {
     }
 }
 
-/// The kind of a changed field in [`differences`]. Changes are shown in the order of these
-/// variants.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// One difference between two configurations.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FieldDifference {
+    pub field: ChangedField,
+    /// The description for people, such as `image of app: shop/web:1 → shop/web:2`.
+    pub text: String,
+}
+
+/// The kind of a changed field. Changes are shown in the order of these variants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum ChangedField {
     Image,
     Replicas,
@@ -152,14 +169,16 @@ pub enum ChangedField {
     Annotation,
 }
 
-// Versions store their differences as text, and `ChangedField::of` reads that text. So do not
-// change these separators.
-const BEFORE_CHANGE: &str = ": ";
-const BEFORE_OWNER: &str = " of ";
-
-/// Describes one difference, such as `image of app: web:1 → web:2`.
-fn difference(path: &[&str], change: &str) -> String {
-    format!("{}{BEFORE_CHANGE}{change}", words(path))
+fn difference(path: &[&str], change: &str) -> FieldDifference {
+    let field = match path {
+        _ if path.windows(2).any(|pair| matches!(pair, ["metadata", "annotations"])) => {
+            ChangedField::Annotation
+        }
+        [.., "containers" | "initContainers", _, "image"] => ChangedField::Image,
+        ["spec", "replicas"] => ChangedField::Replicas,
+        _ => ChangedField::Other,
+    };
+    FieldDifference { field, text: format!("{}: {change}", words(path)) }
 }
 
 /// Describes the path of a field: `image of app` for `spec.template.spec.containers.app.image`, and
@@ -175,33 +194,20 @@ fn words(path: &[&str]) -> String {
     match parts[..] {
         [] => path.last().copied().unwrap_or("configuration").into(),
         [one] => one.into(),
-        [first, ref rest @ ..] => format!("{}{BEFORE_OWNER}{first}", rest.join(".")),
-    }
-}
-
-impl ChangedField {
-    /// Classifies a difference by the name of its field. Ignores the values, because they can
-    /// contain any word.
-    pub fn of(difference: &str) -> ChangedField {
-        let field = difference.split(BEFORE_CHANGE).next().unwrap_or_default();
-        match field.split_once(BEFORE_OWNER).unwrap_or((field, field)) {
-            (_, "annotations") => ChangedField::Annotation,
-            ("image", _) => ChangedField::Image,
-            ("replicas", "replicas") => ChangedField::Replicas,
-            _ => ChangedField::Other,
-        }
+        [first, ref rest @ ..] => format!("{} of {first}", rest.join(".")),
     }
 }
 
 /// Describes the differences between two configurations. New images come first, annotations last.
-pub fn differences(before: &Value, after: &Value) -> Vec<String> {
+pub fn differences(before: &Value, after: &Value) -> Vec<FieldDifference> {
     let mut found = Vec::new();
     compare(&mut Vec::new(), before, after, &mut found);
-    found.sort_by_key(|change| ChangedField::of(change));
+    found.sort_by_key(|change| change.field);
     if found.len() > MAX_DIFFERENCES {
         let more = found.len() - MAX_DIFFERENCES;
-        found.truncate(MAX_DIFFERENCES);
-        found.push(format!("{more} more"));
+        // The count of omitted differences keeps the field of the most important one.
+        found.truncate(MAX_DIFFERENCES + 1);
+        found[MAX_DIFFERENCES].text = format!("{more} more");
     }
     found
 }
@@ -225,7 +231,12 @@ fn is_rehashed(old: &str, new: &str) -> bool {
     old == new && before.iter().zip(&after).any(|(old, new)| old.split('.').next() != new.split('.').next())
 }
 
-fn compare<'a>(path: &mut Vec<&'a str>, before: &'a Value, after: &'a Value, found: &mut Vec<String>) {
+fn compare<'a>(
+    path: &mut Vec<&'a str>,
+    before: &'a Value,
+    after: &'a Value,
+    found: &mut Vec<FieldDifference>,
+) {
     match (before, after) {
         _ if before == after => {}
         (Value::String(old), Value::String(new)) if is_rehashed(old, new) => {}
@@ -284,13 +295,24 @@ mod tests {
         json!({"spec": {"replicas": replicas, "template": {"spec": {"containers": containers}}}})
     }
 
+    fn texts(found: Vec<FieldDifference>) -> Vec<String> {
+        found.into_iter().map(|one| one.text).collect()
+    }
+
+    #[test]
+    fn keys_of_a_config_map_are_ordinary_fields() {
+        let data = |value: &str| json!({"data": {"annotations": value, "image": value, "replicas": value}});
+        let fields: Vec<_> = differences(&data("1"), &data("2")).iter().map(|one| one.field).collect();
+        assert_eq!(fields, [ChangedField::Other; 3]);
+    }
+
     #[test]
     fn the_field_of_a_difference_does_not_depend_on_its_values() {
         let mut before = deployment("annotations:1", 2, "info");
         before["metadata"]["annotations"]["image"] = "old".into();
         let mut after = deployment("annotations:2", 3, "annotations");
         after["metadata"]["annotations"]["image"] = "new".into();
-        let fields: Vec<_> = differences(&before, &after).iter().map(|one| ChangedField::of(one)).collect();
+        let fields: Vec<_> = differences(&before, &after).iter().map(|one| one.field).collect();
         use ChangedField::*;
         assert_eq!(fields, [Image, Replicas, Other, Annotation]);
     }
@@ -299,16 +321,16 @@ mod tests {
     fn differences_are_short_sentences() {
         let (before, after) = (deployment("shop/web:1", 2, "info"), deployment("shop/web:2", 3, "debug"));
         assert_eq!(
-            differences(&before, &after),
+            texts(differences(&before, &after)),
             ["image of app: shop/web:1 → shop/web:2", "replicas: 2 → 3", "LOG_LEVEL of app: info → debug"]
         );
-        assert_eq!(differences(&before, &before), [""; 0]);
+        assert!(differences(&before, &before).is_empty());
         let data = |keys: std::ops::Range<u8>| {
             let data =
                 keys.map(|key| (format!("KEY_{key}"), json!("x\ny"))).collect::<serde_json::Map<_, _>>();
             json!({ "data": data })
         };
-        let many = differences(&data(0..0), &data(0..9));
+        let many = texts(differences(&data(0..0), &data(0..9)));
         assert_eq!((many.len(), many[0].as_str(), many[5].as_str()), (6, "KEY_0: none → x y", "4 more"));
     }
 
@@ -329,7 +351,7 @@ mod tests {
             let (at, manager) = (Timestamp::UNIX_EPOCH, String::new());
             let doc = deployment("shop/web:1", 5, "info");
             let mut new = SeenConfiguration { doc, is_scaled, at, manager, request: None };
-            new.changes(&deployment("shop/web:1", 2, "info"))
+            texts(new.changes(&deployment("shop/web:1", 2, "info")))
         };
         assert_eq!(changes(false), ["replicas: 2 → 5"]);
         assert_eq!(changes(true), [""; 0]);

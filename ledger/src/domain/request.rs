@@ -96,6 +96,7 @@ pub struct Request {
     /// The request can never run after this time (G2). Set while it is awaiting or approved.
     pub expires_at: Option<Timestamp>,
     /// Who cancelled the request. If it is running, the runner stops at the next safe point.
+    /// Until the run ends, `note` describes the cancellation.
     pub cancel: Option<Actor>,
     /// Whether a runner has signed the success. An attacker with database access can forge `state`
     /// (G10), so code that acts on a success must also check this field.
@@ -108,9 +109,6 @@ pub struct Request {
 /// How long an approved request waits for a worker, in seconds. Waiting for the end of a freeze or
 /// for the planned start does not count.
 pub const APPROVAL_LASTS_S: i64 = 15 * 60;
-
-/// The start of the note that [`Request::cancel`] writes. A name follows.
-pub const CANCELLED_BY: &str = "cancelled by ";
 
 /// How a run ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -252,7 +250,7 @@ impl Request {
     ) -> Result<Request, Refusal> {
         self.check_not_expired(now)?;
         let name = person.map_or(by.as_str(), |person| person.0.as_str());
-        let note = Some(with_reason(format!("{CANCELLED_BY}{name}"), why));
+        let note = Some(with_reason(format!("cancelled by {name}"), why));
         match (self.state, &self.cancel) {
             (RequestState::Awaiting | RequestState::Approved, _) => Ok(Request {
                 cancel: Some(by.clone()),

@@ -143,7 +143,7 @@ fn an_approval_for_a_planned_start_expires_soon_after_it_whatever_delays_the_run
         Request::new(RequestId::new(), ask, shown(&plan()), decision, "p".into(), NOW)
     };
     let request = planned(allow());
-    assert_eq!(request.planned_wait(NOW).unwrap().until, "the planned start, Fri 2027-01-15 09:23 UTC");
+    assert_eq!(request.planned_wait(NOW).unwrap().until, "the planned start, Fri 2055-01-15 09:23 UTC");
     let ends = at(5_000 + APPROVAL_LASTS_S);
     assert_eq!(request.expires_at, Some(ends));
     let frozen = Wait { until: "the freeze ends".into(), at: Some(at(90_000)) };

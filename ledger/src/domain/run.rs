@@ -28,6 +28,10 @@ pub struct Run {
     /// The last line of progress, such as `4 of 6 pods ready`. Cards compute the percentage from
     /// it.
     pub progress: Option<String>,
+    /// The Kubernetes warning events of a verified workload, one in each line. Readers need the
+    /// query `events` in [`Run::warnings_namespace`] (G13).
+    pub warnings: Option<String>,
+    pub warnings_namespace: Option<String>,
     /// Why no worker may claim the run yet. See [`Wait`].
     pub waits_for: Option<String>,
     /// When the wait ends, if that is known.

@@ -185,8 +185,8 @@ impl Ledger {
         let config = Some(config_hash(&config));
         let signed = Acceptance { cluster, kind, namespace, name, number, by: &person.0, config };
         let object = format!("{cluster}: {namespace}/{kind} {name}");
-        let body =
-            json!({ "object": object, "version": number, "person": person, "changes": version.changes });
+        let changes: Vec<&str> = version.changes.iter().map(|change| change.text.as_str()).collect();
+        let body = json!({ "object": object, "version": number, "person": person, "changes": changes });
         let query = sqlx::query!(
             "/* inventory.accept */ with accepted as (
                  update object_version set accepted_by = $6, accept_signature = $7

@@ -30,6 +30,15 @@ pub enum LedgerError {
     /// The database schema has another version than this program.
     #[error("the database schema is at version {found}, this build needs {needed}; {}", schema_advice(*.found, *.needed))]
     Schema { found: i64, needed: i64 },
+    #[error("the database is read-only: it is a standby, or default_transaction_read_only is on")]
+    ReadOnly,
+    /// See [`crate::Ledger::check_keys`].
+    #[error(
+        "the key file does not belong to this database: the database has signed rows, but no key in the file signed \
+         any of them. Use the petrel.key of the other replicas or of your backup. If the key is lost, see \
+         \"A wrong or lost key\" in docs/OPERATIONS.md"
+    )]
+    WrongKeys,
     /// A stored value cannot be read, or does not allow the operation.
     #[error("cannot {what}: the stored data is invalid: {why}")]
     Corrupt { what: &'static str, why: String },

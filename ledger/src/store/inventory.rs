@@ -3,7 +3,8 @@
 use crate::store::rows::without_nul;
 use crate::store::time::{timestamp, utc};
 use crate::{
-    KnownObject, Ledger, ObjectVersion, Result, SeenConfiguration, SeenObject, SeenObjects, Target, sql,
+    FieldDifference, KnownObject, Ledger, ObjectVersion, Result, SeenConfiguration, SeenObject, SeenObjects,
+    Target, sql,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
@@ -274,7 +275,11 @@ impl Ledger {
     pub async fn versions(&self, filter: &VersionFilter) -> Result<Vec<ObjectVersion>> {
         let mut query = QueryBuilder::<Postgres>::new(
             "select row_to_json(v)::text from
-                 (select cluster, kind, namespace, name, number, at, manager, request, changes from object_version) v
+                 (select cluster, kind, namespace, name, number, at, manager, request, array(
+                      select json_build_object('text', description, 'field', coalesce(field, 'other'))
+                      from unnest(changes, changed_fields) with ordinality as d (description, field, nth)
+                      order by nth) as changes
+                  from object_version) v
              where cluster = ",
         );
         query.push_bind(&filter.cluster);
@@ -460,7 +465,7 @@ fn signed_row(
     object: &KnownObject,
     number: i32,
     configuration: &SeenConfiguration,
-    changes: &[String],
+    changes: &[FieldDifference],
 ) -> Value {
     let SeenConfiguration { doc, at, manager, request, .. } = configuration;
     let namespace = object.namespace.as_deref().unwrap_or_default();
@@ -473,9 +478,10 @@ fn signed_row(
         request: request.map(|request| request.0),
         config: config_hash(&without_nul(&doc.to_string())),
     };
+    let (texts, fields): (Vec<_>, Vec<_>) = changes.iter().map(|one| (&one.text, one.field)).unzip();
     json!({
         "cluster": cluster, "kind": object.kind, "namespace": namespace, "name": object.name, "number": number,
-        "at": at, "manager": manager, "request": request, "changes": changes, "config": doc,
-        "signature": ledger.keys.sign("version", &version),
+        "at": at, "manager": manager, "request": request, "changes": texts, "changed_fields": fields,
+        "config": doc, "signature": ledger.keys.sign("version", &version),
     })
 }

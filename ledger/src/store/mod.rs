@@ -22,6 +22,7 @@ mod error;
 mod event;
 mod gateway;
 mod gauge;
+mod health;
 mod inbox;
 mod incident;
 mod inspection;
@@ -110,9 +111,6 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
-/// A connection that was idle for longer than this is tested before use. Testing each time would
-/// cost a round trip.
-const PING_AFTER_IDLE: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A handle to the database. Cheap to clone.
@@ -179,12 +177,7 @@ impl Ledger {
             .acquire_timeout(CONNECT_TIMEOUT)
             .test_before_acquire(false)
             .before_acquire(|connection, meta| {
-                Box::pin(async move {
-                    if meta.idle_for > PING_AFTER_IDLE {
-                        connection.ping().await?;
-                    }
-                    Ok(true)
-                })
+                Box::pin(health::is_reusable(connection, meta.age, meta.idle_for))
             })
             .connect_lazy_with(options);
         if let Some(relay) = relay {
@@ -217,14 +210,5 @@ impl Ledger {
     /// Closes all connections, including those of clones.
     pub async fn close(self) {
         self.pool.close().await;
-    }
-
-    /// Checks the connection, and returns the server's version. For readiness and `petrel check`.
-    pub async fn ping(&self) -> Result<String> {
-        // Refer to a table, so that the check also fails if the schema is missing.
-        let query = sqlx::query_scalar!(
-            r#"select current_setting('server_version') as "version!" where not exists (select from lease where false)"#
-        );
-        query.fetch_one(&self.pool).await.map_err(sql("ping the database"))
     }
 }

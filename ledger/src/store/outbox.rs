@@ -80,7 +80,7 @@ impl Ledger {
     }
 
     /// Redraws the cards of these requests. Call this after a change of data that the cards show,
-    /// but that is not stored in the database.
+    /// but that is not part of the requests.
     pub async fn redraw(&self, requests: &[RequestId]) -> Result<()> {
         let query = sqlx::query!(
             "/* outbox.redraw */ update card set version = version + 1 where id in (

@@ -308,16 +308,8 @@ impl Ledger {
         let (run, steps) = (self.parse_run_row(&row.run), self.readable_rows("step", &row.steps));
         let Some(asked) = run.as_ref().and_then(Run::asks) else { return refused(Refusal::NotAsked) };
         let seen = asked.digest();
-        if question.is_some_and(|question| question != seen) {
-            // The person answered an older question. Usually somebody else has answered it first,
-            // but a break-glass request can also replace an unanswered question.
-            let is_paused = matches!(asked.asks, QuestionKind::Paused { .. });
-            return refused(if is_paused { Refusal::NotAsked } else { Refusal::Answered });
-        }
-        // A typed answer does not say which question it is for. If it is older than the current
-        // question, it was meant for an earlier question and has waited in the inbox.
-        if question.is_none() && given.at < asked.asked_at {
-            return refused(Refusal::Answered);
+        if let Some(refusal) = refuse_outdated(asked, question, given.at) {
+            return refused(refusal);
         }
         if !asked.choices(&request.plan, &steps).contains(&given.choice) {
             return refused(Refusal::NotAsked);
@@ -395,6 +387,20 @@ impl Ledger {
             is_signed.then_some(given)
         };
         self.readable_rows("answer", rows).into_iter().filter_map(answer).collect()
+    }
+}
+
+/// Refuses an answer that was meant for an earlier question than `current`. `seen` identifies the
+/// question that the person saw, if it is known.
+fn refuse_outdated(current: &RunQuestion, seen: Option<Digest>, answered_at: Timestamp) -> Option<Refusal> {
+    match seen {
+        Some(seen) if seen == current.digest() => None,
+        // A break-glass request can replace a question that nobody has answered.
+        Some(_) if matches!(current.asks, QuestionKind::Paused { .. }) => Some(Refusal::NotAsked),
+        Some(_) => Some(Refusal::Answered),
+        // A typed answer does not say which question it is for. If it is older than the current
+        // question, it was meant for an earlier question and has waited in the inbox.
+        None => (answered_at < current.asked_at).then_some(Refusal::Answered),
     }
 }
 

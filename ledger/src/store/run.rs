@@ -261,6 +261,27 @@ impl Ledger {
         Ok(())
     }
 
+    /// Stores the Kubernetes warning events of a verified workload in `namespace`. An empty text
+    /// removes them. The audit log gets no copy, because its readers need not be allowed to read
+    /// events (G13).
+    pub async fn store_warnings(&self, fence: &Fence, namespace: Option<&str>, warnings: &str) -> Result<()> {
+        let query = sqlx::query_scalar!(
+            r#"/* run.warnings */ with changed as (
+                update run set warnings = nullif($3::text, ''), warnings_namespace = $4
+                where id = $1 and token = $2 and worker is not null returning request),
+             redrawn as (update card set version = version + 1 from changed where card.request = changed.request)
+             select request as "request!" from changed"#,
+            fence.run.0,
+            fence.token,
+            warnings,
+            namespace
+        );
+        let request = query.fetch_optional(&self.pool).await.map_err(sql("store warning events"))?;
+        let request = request.ok_or(LedgerError::Fenced(fence.run))?;
+        self.wake(Wake::Request(RequestId(request)));
+        Ok(())
+    }
+
     /// Replaces the plan of a request, because the cluster changed before the first step. Ends the
     /// current run. If the policy allows the new plan without approval, queues a new run.
     pub async fn replan(

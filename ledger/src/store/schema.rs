@@ -164,6 +164,15 @@ pub(crate) async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
         grants +=
             &format!("revoke all on {object} from {role}, public; grant {rights} on {object} to {role};");
     }
+    // A temporary table can shadow a real table in functions and triggers. Only the owner of the
+    // database can revoke the right to create temporary tables.
+    let query = sqlx::query_scalar::<_, String>(
+        "select quote_ident(datname) from pg_database
+         where datname = current_database() and pg_has_role(datdba, 'usage')",
+    );
+    if let Some(database) = query.fetch_optional(&mut owner).await.map_err(db_error)? {
+        grants += &format!("revoke temporary on database {database} from {role}, public;");
+    }
     grants += "commit";
     owner.execute(AssertSqlSafe(grants)).await.map_err(db_error)?;
     owner.close().await.map_err(db_error)

@@ -5,7 +5,7 @@
 //! signature covers the id of its row, so nobody can copy it to another row.
 
 use super::time::{micros, timestamp, utc};
-use crate::{Ledger, Request, RequestId, RequestState, RunId, Vote};
+use crate::{Ledger, LedgerError, Request, RequestId, RequestState, Result, RunId, Vote, sql};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -18,6 +18,28 @@ const MAX_IGNORED: usize = 1_000;
 const MAX_LOGGED_ROW_CHARS: usize = 200;
 
 impl Ledger {
+    /// Fails if the database has signed rows, but none of them names a key of the key file. One
+    /// matching row is enough, so that an attacker cannot prevent starts by adding forged rows.
+    pub async fn check_keys(&self) -> Result<()> {
+        // `not materialized` lets each search stop at its first match.
+        let query = sqlx::query_scalar!(
+            r#"with signed (signature) as not materialized (
+                 select ask_signature from request
+                 union all select signature from vote
+                 union all select signature from incident
+                 union all select signature from identity
+                 union all select signature from passkey
+                 union all select signature from session
+                 union all select signature from inbox
+                 union all select signature from object_version)
+             select exists (select from signed where split_part(signature, ':', 1) = any ($1))
+                 or not exists (select from signed where signature like '%:%') as "fits!""#,
+            &self.keys.ids()[..]
+        );
+        let fits = query.fetch_one(&self.pool).await.map_err(sql("check the key file"))?;
+        if fits { Ok(()) } else { Err(LedgerError::WrongKeys) }
+    }
+
     /// Whether these fields have a valid signature for this kind of row. If not, logs and counts
     /// the row, and the caller must ignore it.
     pub(super) fn is_signed(

@@ -1,5 +1,5 @@
-//! Strategic merge patches, which merge lists by key. They support `$patch`, `$retainKeys` and
-//! `$deleteFromPrimitiveList`, but ignore `$setElementOrder`.
+//! Strategic merge patches, which merge lists by key. They support `$patch`, `$retainKeys`,
+//! `$deleteFromPrimitiveList` and `$setElementOrder`.
 
 use crate::failure::Failure;
 use crate::schema;
@@ -39,6 +39,14 @@ fn merge_map(
     if let Some(keep) = patch.get("$retainKeys").and_then(Value::as_array) {
         target.retain(|key, _| keep.iter().any(|kept| kept.as_str() == Some(key)));
     }
+    let ordered: Vec<(&str, &Vec<Value>, Vec<Value>)> = patch
+        .iter()
+        .filter_map(|(key, order)| {
+            let list = key.strip_prefix("$setElementOrder/")?;
+            let live = target.get(list).and_then(Value::as_array).cloned().unwrap_or_default();
+            Some((list, order.as_array()?, live))
+        })
+        .collect();
     for (key, value) in patch {
         if let Some(list) = key.strip_prefix("$deleteFromPrimitiveList/") {
             if let (Some(Value::Array(entries)), Some(gone)) = (target.get_mut(list), value.as_array()) {
@@ -72,7 +80,56 @@ fn merge_map(
             }
         }
     }
+    for (list, order, live) in ordered {
+        let key = schema::merge_key(list, field);
+        if key.is_none() && !schema::merges_as_set(list) {
+            continue;
+        }
+        if patch.get(list).and_then(Value::as_array).is_some_and(|entries| !follows(entries, order, key)) {
+            let why = format!("the order in patch list {list} doesn't match $setElementOrder list");
+            return Err(Failure::internal(why));
+        }
+        if let Some(Value::Array(merged)) = target.get_mut(list) {
+            *merged = in_order(std::mem::take(merged), order, &live, key);
+        }
+    }
     Ok(())
+}
+
+/// Returns whether two list entries have the same merge key. Compares scalars by their values.
+fn is_same(one: &Value, other: &Value, key: Option<&str>) -> bool {
+    key.map_or_else(|| one == other, |key| one[key] == other[key])
+}
+
+/// Returns whether a `$setElementOrder` directive names all entries of a patch in the same order.
+fn follows(entries: &[Value], order: &[Value], key: Option<&str>) -> bool {
+    let mut rest = order.iter();
+    let mut entries = entries.iter().filter(|entry| entry.get("$patch").is_none());
+    order.is_empty() || entries.all(|entry| rest.any(|named| is_same(named, entry, key)))
+}
+
+/// Sorts a merged list like `normalizeElementOrder` in k8s.io/apimachinery. `live` is the list
+/// before the patch.
+///
+/// The entries that `order` names get that order. Another entry goes before the next named entry
+/// only if it was before that entry in `live`. So new entries come as early as `order` allows.
+fn in_order(merged: Vec<Value>, order: &[Value], live: &[Value], key: Option<&str>) -> Vec<Value> {
+    let position = |list: &[Value], entry: &Value| list.iter().position(|other| is_same(other, entry, key));
+    let (mut named, others): (Vec<Value>, Vec<Value>) =
+        merged.into_iter().partition(|entry| position(order, entry).is_some());
+    named.sort_by_key(|entry| position(order, entry));
+    let mut others = others.into_iter().peekable();
+    let mut sorted = Vec::new();
+    for entry in named {
+        if let Some(at) = position(live, &entry) {
+            while let Some(other) = others.next_if(|other| position(&live[..at], other).is_some()) {
+                sorted.push(other);
+            }
+        }
+        sorted.push(entry);
+    }
+    sorted.extend(others);
+    sorted
 }
 
 fn merge_list(
@@ -81,13 +138,14 @@ fn merge_list(
     field: &str,
     parent: &str,
 ) -> Result<Vec<Value>, Failure> {
+    let live = old.clone();
     if schema::merges_as_set(field) {
         for entry in patch {
             if !old.contains(entry) {
                 old.push(entry.clone());
             }
         }
-        return Ok(old);
+        return Ok(in_order(old, patch, &live, None));
     }
     let Some(key) = schema::merge_key(field, parent) else { return Ok(patch.to_vec()) };
     if patch.iter().any(|entry| entry.get("$patch").and_then(Value::as_str) == Some("replace")) {
@@ -116,7 +174,7 @@ fn merge_list(
         }
         merge_map(old[index].as_object_mut().expect("just made"), entry_map, field)?;
     }
-    Ok(old)
+    Ok(in_order(old, patch, &live, Some(key)))
 }
 
 #[cfg(test)]
@@ -137,16 +195,50 @@ mod tests {
             {"name": "b", "image": "b:1"}]}});
         let is = after(
             pod,
-            json!({"spec": {"$setElementOrder/containers": [{"name": "a"}], "containers": [
+            json!({"spec": {"containers": [
             {"name": "a", "image": "a:2", "env": [{"name": "X", "$patch": "delete"}, {"name": "Z", "value": "3"}], "ports": [{"containerPort": 80, "name": "web"}], "args": ["q", "r"]},
             {"name": "c", "image": "c:1"}]}}),
         );
         assert_eq!(
             is,
             json!({"spec": {"containers": [
-            {"name": "a", "image": "a:2", "env": [{"name": "Y", "value": "2"}, {"name": "Z", "value": "3"}], "ports": [{"containerPort": 80, "name": "web"}], "args": ["q", "r"]},
-            {"name": "b", "image": "b:1"}, {"name": "c", "image": "c:1"}]}})
+            {"name": "a", "image": "a:2", "env": [{"name": "Z", "value": "3"}, {"name": "Y", "value": "2"}], "ports": [{"containerPort": 80, "name": "web"}], "args": ["q", "r"]},
+            {"name": "c", "image": "c:1"}, {"name": "b", "image": "b:1"}]}})
         );
+    }
+
+    /// Returns a list with one entry for each letter.
+    fn named(letters: &str) -> Value {
+        letters.chars().map(|letter| json!({"name": letter.to_string()})).collect()
+    }
+
+    #[test]
+    fn a_merged_list_has_the_order_of_the_patch_with_new_entries_first() {
+        for (entries, expected) in [("x", "xabc"), ("b", "abc"), ("bx", "abxc"), ("ca", "bca")] {
+            let is = after(json!({"env": named("abc")}), json!({"env": named(entries)}));
+            assert_eq!(is, json!({"env": named(expected)}), "{entries}");
+        }
+    }
+
+    #[test]
+    fn set_element_order_sorts_a_list_and_must_agree_with_the_patch() {
+        let live = || json!({"env": named("abc")});
+        for (order, expected) in [("abcx", "abcx"), ("cxba", "cxba"), ("bx", "abxc")] {
+            let is = after(live(), json!({"$setElementOrder/env": named(order), "env": named("x")}));
+            assert_eq!(is, json!({"env": named(expected)}), "{order}");
+        }
+        assert_eq!(
+            after(live(), json!({"$setElementOrder/env": named("cba")})),
+            json!({"env": named("cba")})
+        );
+        assert_eq!(
+            after(json!({"finalizers": ["a", "b"]}), json!({"$setElementOrder/finalizers": ["b", "a"]})),
+            json!({"finalizers": ["b", "a"]})
+        );
+        for entries in ["ba", "x"] {
+            let wrong = json!({"$setElementOrder/env": named("abc"), "env": named(entries)});
+            assert!(patch(&mut live(), &wrong).is_err(), "{entries}");
+        }
     }
 
     #[test]
@@ -174,7 +266,7 @@ mod tests {
                 json!({"metadata": {"finalizers": ["a", "b"]}}),
                 json!({"metadata": {"$deleteFromPrimitiveList/finalizers": ["a"], "finalizers": ["c"]}})
             ),
-            json!({"metadata": {"finalizers": ["b", "c"]}})
+            json!({"metadata": {"finalizers": ["c", "b"]}})
         );
         assert_eq!(
             after(

@@ -151,7 +151,8 @@ impl Browser {
         };
         let script = format!(
             "{axe}; const done = arguments[0]; \
-             axe.run().then((all) => done(all.violations.map((one) => one.id + ': ' + one.nodes[0].html)))"
+             axe.run({{resultTypes: ['violations']}}) \
+             .then((all) => done(all.violations.map((one) => one.id + ': ' + one.nodes[0].html)))"
         );
         let found = self.client.execute_async(&script, Vec::new()).await.expect("axe");
         assert_eq!(found, json!([]), "{page}");

@@ -157,7 +157,7 @@ fn effects(env: &Environment) -> BTreeMap<String, usize> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn despite_bad_deliveries_and_kills_each_command_and_vote_counts_once() {
-    let (count, kills) = if long() { (1000, 10) } else { (100, 3) };
+    let (count, kills) = if long() { (1000, 10) } else { (40, 3) };
     let platforms = Platforms { roomy: long(), ..Platforms::both(Inward::Connection) };
     let env = Environment::among(platforms).await.and_then(Environment::with_usual_leases);
     let mut env = env.expect("an environment");
@@ -173,7 +173,9 @@ async fn despite_bad_deliveries_and_kills_each_command_and_vote_counts_once() {
     });
     made.buffer_unordered(16).collect::<Vec<()>>().await;
 
-    let chances = Chances { duplicated: 0.05, delayed: 0.05, delay: Duration::from_secs(2), lost: 0.02 };
+    // A short run has fewer deliveries, so a larger share of them must go wrong.
+    let (often, lost) = if long() { (0.05, 0.02) } else { (0.125, 0.05) };
+    let chances = Chances { duplicated: often, delayed: often, delay: Duration::from_secs(2), lost };
     let (slack, discord) = (env.slack().clone(), env.discord().clone());
     slack.faults().set_chances(chances);
     discord.faults().set_chances(chances);

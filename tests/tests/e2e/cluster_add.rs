@@ -129,4 +129,21 @@ async fn an_account_that_may_only_read_keeps_its_rights_until_somebody_changes_t
     assert!(!said.contains("read-only") && !said.contains("the new account may not"), "{said}");
     let said = add(&[&upgrade[..], &["--read-only"]].concat(), &cluster.kubeconfig).await;
     assert!(said.contains("deleted the ClusterRoleBinding petrel-change"), "{said}");
+
+    // A room may name a cluster before the cluster is registered.
+    let text = "database.private = 'data'\npolicy.file = 'policy.toml'\n\
+                [[room]]\nplace = 'console:ops'\ncluster = 'third'\n";
+    std::fs::write(config, text).expect("the config");
+    let policy = "[[person]]\nname = 'ann'\nidentities = ['console:ann']\n";
+    std::fs::write(folder.path().join("policy.toml"), policy).expect("the policy");
+    add(&["third", "--context", "other", "--impersonate", "--config", config], &cluster.kubeconfig).await;
+
+    // All names of a cluster share one account, which stays until the last name is removed.
+    for (name, expected) in
+        [("third", "kept the account"), ("second", "staging uses it"), ("staging", "deleted the")]
+    {
+        let remove = ["remove", name, "--context", "other", "--config", config];
+        let said = self::cluster(&remove, &cluster.kubeconfig).await;
+        assert!(said.contains(expected), "{said}");
+    }
 }

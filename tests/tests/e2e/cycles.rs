@@ -61,7 +61,7 @@ fn read(folder: &Path, at: &[String], modules: &mut BTreeMap<ModulePath, Module>
             && !stem.ends_with("tests")
             && stem != "main"
         {
-            let text = fs::read_to_string(&path).expect("a source");
+            let text = code(&fs::read_to_string(&path).expect("a source"));
             let file = syn::parse_file(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
             let module = if matches!(stem.as_str(), "lib" | "mod") { at.to_vec() } else { below(&stem) };
             let mut found = Module::default();
@@ -69,6 +69,14 @@ fn read(folder: &Path, at: &[String], modules: &mut BTreeMap<ModulePath, Module>
             modules.insert(module, found);
         }
     }
+}
+
+/// Removes doc comments and the unit tests at the end of a file, because the parser is slow in a
+/// debug build.
+fn code(source: &str) -> String {
+    let before_tests = source.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let is_code = |line: &&str| !line.trim_start().starts_with("///") && !line.starts_with("//!");
+    before_tests.split_inclusive('\n').filter(is_code).collect()
 }
 
 fn is_test(attributes: &[Attribute]) -> bool {
@@ -118,6 +126,9 @@ impl<'ast> Visit<'ast> for Module {
         self.visit_path(&call.path);
         let text = call.tokens.to_string().replace(" :: ", "::").replace(":: ", "::");
         for word in text.split(|c: char| !(c.is_alphanumeric() || c == '_' || c == ':')) {
+            if word.is_empty() {
+                continue;
+            }
             let path = word.trim_matches(':').split("::").map(str::to_string).collect();
             self.paths.insert(path);
         }
@@ -171,11 +182,12 @@ fn definer(
         rest = more;
     }
     while let [first, more @ ..] = rest {
-        let below: ModulePath = here.iter().cloned().chain([first.clone()]).collect();
-        if !modules.contains_key(&below) {
+        here.push(first.clone());
+        if !modules.contains_key(&here) {
+            here.pop();
             break;
         }
-        (here, rest) = (below, more);
+        rest = more;
     }
     let ([name, more @ ..], 0..5) = (rest, depth) else { return None };
     let module = modules.get(&here)?;
@@ -193,10 +205,16 @@ fn definer(
 }
 
 fn needs(modules: &BTreeMap<ModulePath, Module>) -> BTreeMap<&ModulePath, BTreeSet<ModulePath>> {
+    // Most paths name local variables or other crates. Searching all glob imports for them is slow.
+    let names: BTreeSet<&String> = modules
+        .values()
+        .flat_map(|module| module.items.iter().chain(module.imports.iter().map(|(name, _)| name)))
+        .collect();
     let needs_of = |(at, module): (&ModulePath, &Module)| {
         module
             .paths
             .iter()
+            .filter(|path| path.iter().any(|segment| names.contains(segment)))
             .filter_map(|path| definer(modules, at, path, 0))
             .filter(|needed| needed != at)
             .collect()

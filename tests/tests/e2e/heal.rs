@@ -8,7 +8,7 @@ use tests::console::Console;
 use tests::environment::{Environment, Platforms, token};
 use tests::hook::{self, Hook, alert};
 use tests::proxy::{Side, Trap};
-use tests::wait;
+use tests::{long, wait};
 
 /// The healing rules of the tests.
 /// In the policy, scaling needs one approval and restarting needs none.
@@ -218,7 +218,7 @@ async fn forged_large_and_invalid_alerts_are_refused_and_repeated_ones_ignored()
 }
 
 #[tokio::test]
-async fn ten_thousand_alerts_make_few_incidents_and_no_automatic_changes() {
+async fn thousands_of_alerts_make_few_incidents_and_no_automatic_changes() {
     let env = environment(2).await;
     // The policy would allow restarting these workloads without approval. According to the alerts,
     // two of them run on the healthy node.
@@ -237,7 +237,8 @@ async fn ten_thousand_alerts_make_few_incidents_and_no_automatic_changes() {
         });
         alert(labels, began, None)
     };
-    let alerts: Vec<Value> = (0..10_000).map(one).collect();
+    let count = if long() { 10_000 } else { 2_000 };
+    let alerts: Vec<Value> = (0..count).map(one).collect();
     let mut sent = Vec::new();
     for (n, part) in alerts.chunks(1_000).enumerate() {
         let (hook, part) = (hooks[n % 2].clone(), part.to_vec());
@@ -268,7 +269,7 @@ async fn ten_thousand_alerts_make_few_incidents_and_no_automatic_changes() {
     .expect("figures");
     assert_eq!(
         (troubles, incidents, rages),
-        (10_001, 201, true),
+        (count as i64 + 1, 201, true),
         "one incident per workload and one for the node"
     );
     // Petrel suppresses alerts from the failed node.
@@ -309,8 +310,10 @@ async fn a_kill_between_incident_and_request_leads_to_exactly_one_request() {
     if !env.cluster.is_own() {
         return println!("skipped: this test would leave too many objects on a real cluster");
     }
-    let rounds: Vec<_> =
-        BOUNDARIES.into_iter().flat_map(|at| [(at, Side::Before), (at, Side::After)]).collect();
+    let mut rounds: Vec<_> = BOUNDARIES.into_iter().map(|at| (at, Side::After)).collect();
+    // A kill before a commit leaves almost the same state as a kill after the previous commit.
+    let before = BOUNDARIES.into_iter().filter(|(label, _)| long() || *label == "request.submit");
+    rounds.extend(before.map(|at| (at, Side::Before)));
     for n in 0..rounds.len() {
         env.cluster.deployment(&format!("app-{n}"), 1).await.expect("a deployment");
     }
@@ -347,7 +350,7 @@ async fn a_kill_between_incident_and_request_leads_to_exactly_one_request() {
         })
         .await;
     }
-    assert!(deaths >= 8, "only {deaths} kills: the traps do not reach the commits");
+    assert!(deaths + 2 >= rounds.len(), "only {deaths} kills: the traps do not reach the commits");
     let mut count: BTreeMap<String, usize> = BTreeMap::new();
     for request in requests(&env).await {
         *count.entry(request.ask.target.name).or_default() += 1;

@@ -38,13 +38,38 @@ impl Drop for Docker {
     }
 }
 
+/// Skips the test. Fails in a retry, because the first attempt was not skipped.
+fn skipped<T>(why: &str) -> Option<T> {
+    let is_retry = std::env::var("NEXTEST_ATTEMPT").is_ok_and(|attempt| attempt != "1");
+    assert!(!is_retry, "cannot repeat the test: {why}");
+    println!("skipped: {why}");
+    None
+}
+
+/// Waits until the daemon of a killed test has ended. Until then, a new daemon refuses to start.
+async fn wait_for_earlier_daemon(pid_file: &str) {
+    let Ok(pid) = fs::read_to_string(pid_file) else { return };
+    wait::until("the end of an earlier Docker daemon", || {
+        // The process id may belong to a zombie or to another program by now.
+        let arguments = fs::read_to_string(format!("/proc/{}/cmdline", pid.trim())).unwrap_or_default();
+        std::future::ready((!arguments.contains(pid_file)).then_some(()))
+    })
+    .await;
+    let _ = fs::remove_file(pid_file);
+}
+
+/// Settings that make installing packages faster, like those of Debian's official slim image.
+const FAST_PACKAGES: [(&str, &str); 2] = [
+    (
+        "etc/dpkg/dpkg.cfg.d/fast",
+        "force-unsafe-io\npath-exclude=/usr/share/doc/*\npath-exclude=/usr/share/locale/*\n",
+    ),
+    ("etc/apt/apt.conf.d/fast", "Acquire::Languages \"none\";\nDir::Cache::srcpkgcache \"\";\n"),
+];
+
 impl Docker {
     /// Starts a Docker daemon. Returns `None` if it cannot run here, which skips the test.
     async fn start() -> Option<Docker> {
-        let skipped = |why: &str| -> Option<Docker> {
-            println!("skipped: {why}");
-            None
-        };
         if !rustix::process::geteuid().is_root() {
             return skipped("only root can start a Docker daemon of its own");
         }
@@ -57,6 +82,7 @@ impl Docker {
         fs::create_dir_all(&kept).expect("a folder");
         let at = |name: &str| kept.join(name).display().to_string();
         let socket = format!("unix://{}", at("socket"));
+        wait_for_earlier_daemon(&at("pid")).await;
         let log = fs::File::create(at("log")).expect("a log");
         let mut dockerd = Command::new("setpriv");
         dockerd.args(["--pdeathsig", "TERM", "/usr/sbin/dockerd", "--bridge=none", "--iptables=false"]);
@@ -73,11 +99,12 @@ impl Docker {
         let daemon = dockerd.stdout(log.try_clone().expect("a log")).stderr(log).spawn().expect("setpriv");
         let mut docker = Docker { daemon, socket, kept };
         let mut ended = false;
-        let ready = wait::within(wait::PATIENCE, || {
+        let ready = wait::until("the Docker daemon", || {
             ended = docker.daemon.try_wait().is_ok_and(|ended| ended.is_some());
             std::future::ready((ended || docker.try_run(&["version"]).is_ok()).then_some(()))
         });
-        if ready.await.is_none() || ended {
+        ready.await;
+        if ended {
             let log = fs::read_to_string(docker.kept.join("log")).unwrap_or_default();
             return skipped(&format!(
                 "a Docker daemon does not run here: {}",
@@ -118,19 +145,25 @@ impl Docker {
             return Some(());
         }
         let system = tempfile::tempdir_in(&self.kept).expect("a folder");
+        for (name, text) in FAST_PACKAGES {
+            let file = system.path().join(name);
+            fs::create_dir_all(file.parent().expect("a folder")).expect("a folder");
+            fs::write(file, text).expect("a file");
+        }
         let made = Command::new("/usr/sbin/debootstrap")
             .args(["--variant=minbase", "bookworm"])
             .arg(system.path())
             .output();
         if !made.expect("debootstrap").status.success() {
-            println!("skipped: debootstrap cannot download Debian's packages");
-            return None;
+            return skipped("debootstrap cannot download Debian's packages");
         }
         let mut tar = Command::new("tar");
         tar.args([
             "--create",
             "--exclude=./var/cache/apt/*",
             "--exclude=./var/lib/apt/lists/*",
+            "--exclude=./usr/share/doc/*",
+            "--exclude=./usr/share/locale/*",
             "--directory",
         ]);
         let mut tar = tar.arg(system.path()).arg(".").stdout(Stdio::piped()).spawn().expect("tar");
@@ -161,7 +194,9 @@ fn programs(helm: &Helm) -> tempfile::TempDir {
     let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
     let dist = context.path().join("dist").join(architecture);
     fs::create_dir_all(&dist).expect("a folder");
-    for name in ["petrel", "practice", "demo"] {
+    // Only the image of the demo needs the other programs, and only long test runs build it.
+    let names: &[&str] = if tests::long() { &["petrel", "practice", "demo"] } else { &["petrel"] };
+    for &name in names {
         let stripped = Command::new("strip").arg("-o").arg(dist.join(name)).arg(program(name)).status();
         assert!(stripped.is_ok_and(|status| status.success()), "strip {name}");
     }

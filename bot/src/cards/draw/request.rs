@@ -10,8 +10,11 @@ use super::{
     title::{change, title},
 };
 use crate::{
-    access::guard::Guard,
-    cards::card::{Button, ButtonAction, ButtonStyle, Card, Code, News},
+    access::guard::{self, Guard},
+    cards::{
+        card::{Button, ButtonAction, ButtonStyle, Card, Code, GuardedField, News},
+        visible::without_backticks,
+    },
 };
 use actions::{objects::yaml, words};
 use jiff::Timestamp;
@@ -39,7 +42,7 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
             _ => Some(Code::diff(head(&plan.diff))),
         },
     };
-    Card {
+    let mut card = Card {
         status: Some(status(view, now)),
         cluster: Some(badge(&plan.target.cluster, labels)),
         text: sentence(view, past_time),
@@ -56,7 +59,17 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
             .then(|| News::BreakGlass { change: change(request) }),
         guard: Guard::view(view),
         ..Card::titled(view_tone(view, now), title(request))
+    };
+    let warnings = view.run.as_ref().and_then(|run| run.warnings.as_deref());
+    if let Some(warnings) = warnings.filter(|_| request.state != RequestState::Succeeded) {
+        card.insert_guarded(
+            0,
+            GuardedField::Warnings,
+            without_backticks(warnings),
+            vec![guard::warnings(view)],
+        );
     }
+    card
 }
 
 /// Formats a value for people: a text as it is, a list of texts as lines, and the rest as YAML.
@@ -179,7 +192,7 @@ fn buttons(view: &RequestView, past_time: bool) -> Vec<Button> {
     if !request.state.is_final() && !past_time && request.cancel.is_none() {
         let has_started = matches!(request.state, RequestState::Running | RequestState::Verifying);
         let label = match has_started {
-            true if temporary(view).is_some() => "Undo now",
+            true if temporary(view).is_some() => "End early",
             true => "Stop",
             false => "Withdraw request",
         };

@@ -5,8 +5,8 @@ use crate::cards::{card::Tone, visible::without_backticks};
 use actions::{runner::main_reasons, shorten::cut};
 use jiff::Timestamp;
 use ledger::{
-    Actor, CANCELLED_BY, Decision, QuestionKind, Quorum, Request, RequestState, RequestView, RunFailure,
-    RunQuestion, Tally, Verdict, tally,
+    Actor, Decision, QuestionKind, Quorum, Request, RequestState, RequestView, RunFailure, RunQuestion,
+    Tally, Verdict, tally,
 };
 
 /// Maximum length of each reason on the card of a failed verification, in characters.
@@ -161,7 +161,7 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
 /// Returns who cancelled a running request, and why. Uses the request's note, which has the
 /// person's name, only if the cancellation has a valid signature (G10).
 pub fn cancelled_by(request: &Request, by: &Actor) -> String {
-    match note(request).filter(|note| by.kind() != "database" && note.starts_with(CANCELLED_BY)) {
+    match note(request).filter(|_| by.kind() != "database" && !request.state.is_final()) {
         Some(note) => upper(note.trim_end_matches('.')),
         None => format!("Cancelled by {}", identity(by)),
     }

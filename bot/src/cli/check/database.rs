@@ -4,8 +4,6 @@ use super::report::CheckReport;
 use crate::{cli::output::explain, config::Config, database, workers::checkpoint};
 use ledger::{Ledger, LedgerError};
 
-const CHECK_SERVER: &str = "check that the server runs";
-
 pub async fn check(config: &Config, report: &mut CheckReport) {
     let database = match database::open_once(&config.database).await {
         Ok(database) => database,
@@ -15,7 +13,14 @@ pub async fn check(config: &Config, report: &mut CheckReport) {
         }
     };
     if let Err(error) = look(&database.ledger, report).await {
-        report.error("database", &error.to_string(), CHECK_SERVER);
+        let fix = match error {
+            LedgerError::ReadOnly => "use the primary server in [database] url, and allow writes there",
+            LedgerError::WrongKeys => {
+                "correct [database] key_file; `petrel serve` does not start with this file"
+            }
+            _ => "check that the server runs",
+        };
+        report.error("database", &error.to_string(), fix);
     }
     if let Some(audit) = &config.audit {
         let folder = audit.checkpoint_dir.display();
@@ -41,6 +46,7 @@ pub async fn check(config: &Config, report: &mut CheckReport) {
 
 async fn look(ledger: &Ledger, report: &mut CheckReport) -> Result<(), LedgerError> {
     let version = ledger.ping().await?;
+    ledger.check_keys().await?;
     report.ok("database", &format!("PostgreSQL {version}, schema up to date"));
     for (place, count, why) in ledger.rooms_given_up().await? {
         report.warn(

@@ -253,11 +253,11 @@ impl OwnCommand {
                 example: "cancel 1f3c9a2b --why \"wrong service\"",
                 ..DECIDE
             },
-            OwnCommand::HandBack => OwnDefinition {
-                name: "hand-back",
+            OwnCommand::EndEarly => OwnDefinition {
+                name: "end-early",
                 about: "Undo a temporary change now, before its end",
                 arguments: || vec![request_id(), why()],
-                example: "hand-back 1f3c9a2b",
+                example: "end-early 1f3c9a2b",
                 ..DECIDE
             },
             OwnCommand::PullRequest => OwnDefinition {

@@ -18,7 +18,7 @@ macro_rules! commands {
 commands! {
     Clusters, Find, Owner, Volumes, Cost, Requests, Request, History, Timeline, Calendar, Versions,
     Drift, DriftAccept, Inspect, InspectAccept, Objectives, Patterns, Releases, Release, Approve,
-    Deny, Cancel, HandBack, Retry, Skip, Undo, PullRequest, Waiting, Incidents, Incident, Why, Take,
+    Deny, Cancel, EndEarly, Retry, Skip, Undo, PullRequest, Waiting, Incidents, Incident, Why, Take,
     Silence, Maintenance, Unblock, Stats, OnCall, WhoAmI, People, Help,
 }
 

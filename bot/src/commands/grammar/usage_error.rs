@@ -100,7 +100,7 @@ impl UsageError {
     /// Adds where to find the id that `command` needs.
     fn explain_id(self, command: &str) -> UsageError {
         let hint = match command {
-            "approve" | "deny" | "cancel" | "hand-back" | "retry" | "skip" => {
+            "approve" | "deny" | "cancel" | "end-early" | "retry" | "skip" => {
                 "Replace <ID> with the id of a request. `requests` lists the open requests."
             }
             "undo" => {

@@ -3,6 +3,7 @@
 use super::problem::Problem;
 use crate::app::App;
 use axum::{Router, extract::State, http::StatusCode, routing::get};
+use ledger::LedgerError;
 use std::time::Duration;
 
 pub(super) async fn alive() -> &'static str {
@@ -17,13 +18,14 @@ pub fn while_starting() -> Router {
     Router::new().route("/healthz", get(alive)).fallback(not_ready)
 }
 
-/// Returns 200 if the database responds and Petrel is not stopping.
+/// Returns 200 if the database accepts writes and Petrel is not stopping.
 pub(super) async fn ready(State(app): State<App>) -> (StatusCode, &'static str) {
     if app.stop.is_cancelled() {
         return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n");
     }
     match tokio::time::timeout(Duration::from_secs(2), app.ledger.ping()).await {
         Ok(Ok(_)) => (StatusCode::OK, "ready\n"),
+        Ok(Err(LedgerError::ReadOnly)) => (StatusCode::SERVICE_UNAVAILABLE, "the database is read-only\n"),
         // Do not return the error, because it can name the database server and the role.
         _ => (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer, or has no tables yet\n"),
     }

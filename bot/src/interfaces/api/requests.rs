@@ -16,7 +16,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use jiff::Timestamp;
-use ledger::{Actor, Decided, Person, Refusal, RequestFilter, RequestId, RequestState};
+use ledger::{Actor, Decided, Person, Refusal, RequestFilter, RequestId, RequestState, RequestView};
 
 /// Executes one command.
 ///
@@ -52,9 +52,9 @@ pub(super) async fn ask(
     let (id, key) = (RequestId::new(), format!("{actor}:{key}"));
     let reply = answer_line(&app, id, &actor, None, &key, &line, Timestamp::now()).await?;
     match reply {
-        // The caller has just made this request, and so may read every part of its card.
+        // The caller has just made this request, and so may read it.
         Reply::Request(new) if new.id == id => {
-            let view = app.ledger.view(id).await?.ok_or(Refusal::NoSuchRequest)?;
+            let view = read(&app, &actor, id).await?;
             let card = request::with_earlier(&app, &view, Timestamp::now()).await;
             Ok(Json(Answered { request: Some(Request::full(&view, &card)), card: None }))
         }
@@ -67,7 +67,7 @@ pub(super) async fn ask(
                     reason: "A request with this Idempotency-Key exists, but you may not read it.".into(),
                 })?;
             }
-            Ok(Json(Answered { request: Some(view(&app, request.id).await?), card: None }))
+            Ok(Json(Answered { request: Some(view(&app, &actor, request.id).await?), card: None }))
         }
         Reply::Public(card) | Reply::Private(card) => {
             let card = Card { guard: Guard::default(), ..*card };
@@ -120,7 +120,7 @@ pub(super) async fn request(
     Path(id): Path<String>,
 ) -> Result<Json<Request>, Problem> {
     let id = readable(&app, &actor, &id).await?;
-    Ok(Json(view(&app, id).await?))
+    Ok(Json(view(&app, &actor, id).await?))
 }
 
 /// Votes on a request. Only eligible approvers can vote.
@@ -206,7 +206,7 @@ async fn decided(
     }
     let who = who(app, actor).await?;
     match app.view_for(&who, request, now).await? {
-        Some(_) => Ok(Json(view(app, request).await?).into_response()),
+        Some(_) => Ok(Json(view(app, actor, request).await?).into_response()),
         None => Ok(StatusCode::NO_CONTENT.into_response()),
     }
 }
@@ -251,8 +251,15 @@ pub(in crate::interfaces) async fn readable(
     }
 }
 
-async fn view(app: &App, id: RequestId) -> Result<Request, Problem> {
+/// Reads a request without the events that the identity may not see. The caller must check that the
+/// identity may read the request itself.
+async fn read(app: &App, actor: &Actor, id: RequestId) -> Result<RequestView, Problem> {
     let view = app.ledger.view(id).await?.ok_or(Refusal::NoSuchRequest)?;
+    Ok(app.without_hidden_events(&who(app, actor).await?, view, Timestamp::now()))
+}
+
+async fn view(app: &App, actor: &Actor, id: RequestId) -> Result<Request, Problem> {
+    let view = read(app, actor, id).await?;
     Ok(Request::full(&view, &request::request(app, &view, Timestamp::now())))
 }
 

@@ -254,6 +254,9 @@ pub struct Run {
     pub attempt: u32,
     /// The latest progress message.
     pub progress: Option<String>,
+    /// Kubernetes warning events of the verified workload, one in each line. Null if there are
+    /// none, or if you may not query `events` in its namespace.
+    pub warnings: Option<String>,
     /// The question that the run asks now. Send `approve` and `deny` to the endpoint for votes, and
     /// other choices to the endpoint for answers.
     pub question: Option<Question>,
@@ -351,6 +354,7 @@ impl Request {
             phase: run.phase,
             attempt: run.attempt,
             progress: run.progress.clone(),
+            warnings: run.warnings.clone(),
             question: run.asks().map(|asked| Question {
                 choices: asked
                     .choices(&view.request.plan, &view.steps)

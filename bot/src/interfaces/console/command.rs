@@ -147,12 +147,14 @@ async fn draw(
         let value = values.get(&field.name).unwrap_or(&field.default).clone();
         (field, value, words)
     });
+    let is_production = |name: &&str| app.clusters.get(name).is_ok_and(|cluster| cluster.is_production());
     Ok(Form {
         viewer,
         command: name,
         fields: fields.collect(),
         rooms: rooms.iter().map(|room| room.name()).collect(),
         room: room.name(),
+        production: clusters.0.iter().map(String::as_str).filter(is_production).collect(),
         workload,
         needs_why,
         wrong,

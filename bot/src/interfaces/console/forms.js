@@ -1,7 +1,7 @@
 // Helps people to fill in the forms of commands: completion, an editor for manifests, and uploads.
 "use strict";
 (() => {
-  const { find, offer, parse } = window.petrel;
+  const { find, all, offer, parse } = window.petrel;
   const form = find("form[data-command]");
 
   // --- Completion in forms for commands. The page already contains the words for the first cluster
@@ -16,6 +16,12 @@
     if (answer?.ok) field.list.replaceChildren(...(await answer.json()).map((option) => new Option("", option.word)));
   };
   for (const type of ["focusin", "input"]) form.addEventListener(type, suggestWords);
+
+  // --- The badge of a production cluster follows the field "Cluster".
+  form.addEventListener("input", () => {
+    const chosen = value("cluster").trim();
+    for (const badge of all("[data-production]", form)) badge.hidden = badge.dataset.production !== chosen;
+  });
 
   // --- The editor for manifests. The server completes the fields of each kind.
   const editor = find("textarea[data-manifest]");

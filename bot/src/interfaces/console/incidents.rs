@@ -209,7 +209,8 @@ pub(super) async fn read(
     let mut open = Vec::new();
     for request in timeline::manual_fixes(&app.ledger, &incident).await? {
         let Some(view) = app.view_for(&who, request.id, now).await? else { continue };
-        let fix = request_card(app, viewer, &view, now);
+        let mut fix = request_card(app, viewer, &view, now);
+        cards::request::warn_of_takeover(&mut fix, &view.request, &incident);
         // Hide a fix that has expired, even if it is still stored as open. After the incident has
         // ended, also hide fixes that wait for approval, because they would make it look open.
         let is_outdated = incident.end.is_some() && request.state == ledger::RequestState::Awaiting;

@@ -98,19 +98,26 @@ async fn draw(app: App, viewer: Viewer, asked: ExplainForm) -> Result<Markup, Er
                     } }
                 } }
             }
-            section aria-labelledby="file" {
-                h2 id="file" { "Policy file" }
-                p.small { "Version " code.id data-copy { (policy.version()) } }
-                @match &file {
-                    Some(text) => pre.code tabindex="0" { (visible::block(text)) },
-                    None if may_read => p.empty {
-                        "The file on disk differs from the active policy. See Petrel's log for errors."
-                    },
-                    None => p.empty { "To see the policy file, you need the permission to read all clusters." },
-                }
-            }
+            (file_section(policy.version(), file.as_deref(), may_read))
         },
     ))
+}
+
+/// Shows the text of the policy file, or the reason why the text is missing.
+fn file_section(version: &str, file: Option<&str>, may_read: bool) -> Markup {
+    html! {
+        section aria-labelledby="file" {
+            h2 id="file" { "Policy file" }
+            p.small { "Version " code.id data-copy { (version) } }
+            @match file {
+                Some(text) => pre.code tabindex="0" { (visible::block(text)) },
+                None if may_read => p.empty {
+                    "The file on disk differs from the active policy. See Petrel's log for errors."
+                },
+                None => p.empty { "To see the policy file, you need the permission to read all clusters." },
+            }
+        }
+    }
 }
 
 fn chosen<'a>(asked: &'a ExplainForm, viewer: &'a Viewer) -> &'a str {

@@ -66,9 +66,8 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Marku
 
 /// Whether a workload belongs to a release.
 fn belongs(workload: &KnownObject, release: &Revision) -> bool {
-    let tool = workload.details.managed_by.as_deref().unwrap_or_default();
     workload.namespace.as_deref() == Some(&release.namespace)
-        && tool.ends_with(&format!("(release {})", release.release))
+        && workload.details.helm_release.as_deref() == Some(release.release.as_str())
 }
 
 pub(super) async fn one(

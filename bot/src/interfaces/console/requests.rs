@@ -9,7 +9,10 @@ use super::viewer::Viewer;
 use super::{address, zone};
 use crate::app::App;
 use crate::cards::{
-    Button, ButtonStyle, Card, ListedRequest, draw::state_words, request::with_earlier, visible,
+    Button, ButtonStyle, Card, ListedRequest,
+    draw::state_words,
+    request::{warn_of_takeover, with_earlier},
+    visible,
 };
 use crate::timeline::TimelineSubject;
 use axum::extract::{Path, Query, State};
@@ -228,6 +231,7 @@ pub(super) async fn live(
     let Some(card) = app.card_for(&viewer.who(), card, now) else { return Ok(None) };
     let (mut card, room) = card_with_room(app, viewer, card, view.request.ask.place.as_ref());
     if let Some(incident) = open_incident(app, viewer, &view.request, now).await? {
+        warn_of_takeover(&mut card, &view.request, &incident);
         card.fields.insert(0, ("Open incident".into(), incident.alert_names()));
         let link = Some(format!("/incidents/{}", incident.id));
         card.buttons.push(Button { link, ..Button::new("open", "Show incident", ButtonStyle::Plain) });

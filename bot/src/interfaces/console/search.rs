@@ -7,11 +7,11 @@ use super::rooms::rooms;
 use super::viewer::Viewer;
 use crate::app::App;
 use crate::cards::{draw, visible};
-use crate::commands::{find, grammar};
+use crate::commands::{find, grammar, nearest};
 use actions::policy::Who;
 use axum::extract::{Query, State};
 use jiff::Timestamp;
-use ledger::{IncidentFilter, LedgerError, Request, RequestFilter};
+use ledger::{IncidentFilter, KnownObject, LedgerError, Request, RequestFilter};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -56,7 +56,7 @@ pub(super) async fn page_of(
     let rooms = rooms(&app, &viewer).map(|room| (address::room(room.name()), format!("#{}", room.name())));
     let entries = pages().map(|(path, name)| (path.to_string(), name.to_string())).chain(rooms);
     let entries = entries.filter(|(_, name)| words.fit(name)).map(|(path, name)| found(path, name, ""));
-    let mut groups = vec![("Pages", entries.collect())];
+    let mut groups: Vec<(&str, Vec<SearchResult>)> = vec![("Pages", entries.collect())];
     if !words.0.is_empty() {
         let (named, objects, incidents, requests) = futures::join!(
             by_id(&app, &who, &asked.q, now),
@@ -67,6 +67,11 @@ pub(super) async fn page_of(
         groups.insert(0, ("Objects", objects?));
         groups.insert(0, ("Matching id", named?));
         groups.extend([("Incidents", incidents?), ("Requests", requests?), ("Commands", commands(&words))]);
+    }
+    if groups.iter().all(|(_, found)| found.is_empty()) {
+        let search = find::filter_of(&asked.q, MAX_RESULTS_PER_KIND as u32);
+        let similar = nearest::similar_workloads(&app, &who, search, now).await;
+        groups.push(("Did you mean", similar.into_iter().filter_map(object).collect()));
     }
     groups.retain(|(_, found)| !found.is_empty());
     Ok(page(
@@ -124,15 +129,17 @@ async fn objects(
     let clusters = app.clusters_for(who, now).0.into_iter().filter(|name| words.fit(name));
     let clusters = clusters.map(|name| found(address::cluster(&name), name, "Cluster"));
     let objects = app.objects_for(who, find::filter_of(text, MAX_RESULTS_PER_KIND as u32), now).await?;
-    let objects = objects.into_iter().filter_map(|one| {
-        let link = match one.kind.as_str() {
-            "Namespace" => address::namespace(&one.cluster, &one.name),
-            _ => find::link(&one)?,
-        };
-        let place = one.namespace.map(|namespace| format!("{namespace}, ")).unwrap_or_default();
-        Some(found(link, one.name, format!("{} in {place}{}", one.kind, one.cluster)))
-    });
-    Ok(clusters.chain(objects).collect())
+    Ok(clusters.chain(objects.into_iter().filter_map(object)).collect())
+}
+
+/// Returns the search result for an object, or `None` if the object has no page.
+fn object(one: KnownObject) -> Option<SearchResult> {
+    let link = match one.kind.as_str() {
+        "Namespace" => address::namespace(&one.cluster, &one.name),
+        _ => find::link(&one)?,
+    };
+    let place = one.namespace.map(|namespace| format!("{namespace}, ")).unwrap_or_default();
+    Some(found(link, one.name, format!("{} in {place}{}", one.kind, one.cluster)))
 }
 
 async fn incidents(

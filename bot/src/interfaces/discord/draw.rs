@@ -97,7 +97,6 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
         // Shorten a long cluster name, but never the production mark.
         format!("{}{mark}", plain(&cluster.name, AUTHOR - mark.len()))
     });
-    let status = card.status.as_ref().map(|status| format!("**{}**", line(status, 100)));
     let title = not_empty(line(&quoted(&card.title), TITLE));
     // Show only title and text of a finished card. Its button "Details" shows the rest.
     let is_short = card.is_line();
@@ -107,7 +106,44 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
     let mut left = room - FOOTER - length(&title) - author.as_deref().map_or(0, length);
     left -= fields.iter().map(|(name, value)| length(name) + length(value)).sum::<usize>();
 
-    let mut description = EmbedParts { left: left.min(DESCRIPTION), parts: Vec::new() };
+    let description = describe(card, key_fields, address, left, &mut cut);
+
+    let link = card.link.as_deref().map(address);
+    let note = cut.then_some(if link.is_some() { CUT_WITH_LINK } else { CUT });
+    let footer = card.footer.as_deref().filter(|_| !is_short);
+    let footer = [footer, note].into_iter().flatten().collect::<Vec<_>>().join(" · ");
+
+    let mut embed = CreateEmbed::new().title(title).colour(colour(card.tone));
+    if let Some(author) = author {
+        embed = embed.author(CreateEmbedAuthor::new(author));
+    }
+    if let Some(link) = link {
+        embed = embed.url(link);
+    }
+    if !description.is_empty() {
+        embed = embed.description(description);
+    }
+    if !footer.is_empty() {
+        embed = embed.footer(CreateEmbedFooter::new(plain(&footer, FOOTER)));
+    }
+    embed.fields(fields.into_iter().map(|(name, value)| {
+        let short = length(&value) <= 40 && !value.contains('\n');
+        (name, value, short)
+    }))
+}
+
+/// Draws the description of a card's embed, with at most `room` characters. Sets `cut` if something
+/// does not fit.
+fn describe(
+    card: &Card,
+    key_fields: &[(String, String)],
+    address: &dyn Fn(&str) -> String,
+    room: usize,
+    cut: &mut bool,
+) -> String {
+    let is_short = card.is_line();
+    let status = card.status.as_ref().map(|status| format!("**{}**", line(status, 100)));
+    let mut description = EmbedParts { left: room.min(DESCRIPTION), parts: Vec::new() };
     if let Some(status) = status {
         description.add(|_| status);
     }
@@ -122,11 +158,11 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
         });
     }
     if !card.steps.is_empty() && !is_short {
-        description.add(|left| steps(&card.steps, left.min(STEPS), &mut cut));
+        description.add(|left| steps(&card.steps, left.min(STEPS), cut));
     }
     if let Some(table) = card.table.as_ref().filter(|_| !is_short) {
-        description.block("", &table.columns(), false, &mut cut);
-        description.add(|left| links(table, address, left.min(LINKS), &mut cut));
+        description.block("", &table.columns(), false, cut);
+        description.add(|left| links(table, address, left.min(LINKS), cut));
     }
     if let Some((label, pod)) = card.log_field().filter(|_| !is_short) {
         description.add(|left| {
@@ -137,32 +173,9 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
         let is_diff = block.language == CodeLanguage::Diff;
         let language = if is_diff { "diff" } else { "" };
         // Keep the end of a long log, because it matters most.
-        description.block(language, &block.text, !is_diff, &mut cut);
+        description.block(language, &block.text, !is_diff, cut);
     }
-
-    let link = card.link.as_deref().map(address);
-    let note = cut.then_some(if link.is_some() { CUT_WITH_LINK } else { CUT });
-    let footer = card.footer.as_deref().filter(|_| !is_short);
-    let footer = [footer, note].into_iter().flatten().collect::<Vec<_>>().join(" · ");
-
-    let mut embed = CreateEmbed::new().title(title).colour(colour(card.tone));
-    if let Some(author) = author {
-        embed = embed.author(CreateEmbedAuthor::new(author));
-    }
-    if let Some(link) = link {
-        embed = embed.url(link);
-    }
-    let description = description.parts.join("\n");
-    if !description.is_empty() {
-        embed = embed.description(description);
-    }
-    if !footer.is_empty() {
-        embed = embed.footer(CreateEmbedFooter::new(plain(&footer, FOOTER)));
-    }
-    embed.fields(fields.into_iter().map(|(name, value)| {
-        let short = length(&value) <= 40 && !value.contains('\n');
-        (name, value, short)
-    }))
+    description.parts.join("\n")
 }
 
 /// The parts of an embed's description, each on separate lines.

@@ -2,7 +2,12 @@
 //! When an incident ends, resolves its page and posts the result in its rooms.
 
 use super::pager::{Pager, PagerMessage};
-use crate::{access::needs::is_silenced, app::App, cards::draw, workers::notice::tell_rooms};
+use crate::{
+    access::{Guard, guard, needs::is_silenced},
+    app::App,
+    cards::draw,
+    workers::notice::tell_rooms,
+};
 use heal::incident::{End, Handling, Incident, Silence, Storm, Task};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{DueCall, IncidentFilter, IncidentId, LedgerError, RequestState, RequestView, Run};
@@ -98,9 +103,15 @@ async fn needs_page(
         return Ok(None);
     }
     if incident.escalated.is_some() {
-        let why = handling.stop_reason.as_ref().or(handling.note.as_ref());
-        let why =
-            why.map_or("a rule escalated the incident".into(), |why| format!("no automatic fix: {why}"));
+        // Petrel cannot check who reads a page. So a page gives the reason only if everybody may
+        // read the incident and its fixes (G13).
+        let fixes = guard::requests(incident.group.cluster().unwrap_or_default());
+        let needed = Guard { needs: vec![guard::incident(&incident.group), fixes], ..Guard::default() };
+        let why = match handling.stop_reason.as_ref().or(handling.note.as_ref()) {
+            Some(why) if app.all_may_read(None, &needed, now) => format!("no automatic fix: {why}"),
+            Some(_) => "no automatic fix".into(),
+            None => "a rule escalated the incident".into(),
+        };
         return Ok(Some((why, SignedDuration::ZERO)));
     }
     let is_running = match handling.execution.as_ref().map(|execution| &execution.task) {

@@ -253,7 +253,7 @@ impl Conversation<'_> {
     /// Requires readers of the model's answer to have the permissions for a tool's result. Parts of
     /// the result that were hidden from the model require no permission.
     fn needs(&mut self, guard: Guard) {
-        let parts = guard.log.into_iter().chain(guard.fix).chain(guard.past);
+        let parts = guard.log.into_iter().chain(guard.fix).chain(guard.past).chain(guard.events);
         let now = Timestamp::now();
         self.guard.needs.extend(parts.filter(|access| self.app.may_query(&self.who, access, now).is_ok()));
         self.guard.needs.extend(guard.needs);

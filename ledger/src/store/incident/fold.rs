@@ -266,6 +266,11 @@ async fn write_incidents(
         &ids
     );
     query.execute(&mut *tx).await.map_err(sql("redraw incidents"))?;
+    show_incidents(tx, updates).await
+}
+
+/// Creates the cards of new incidents, and queues their delivery to rooms.
+async fn show_incidents(tx: &mut PgConnection, updates: &[IncidentUpdate]) -> Result<()> {
     let shown = updates.iter().flat_map(|update| {
         let card = CardId::new();
         update.shown.iter().map(move |place| (card.0, (update.incident.id.0, place.0.clone())))

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::cards::{
     Button, ButtonAction, ButtonStyle, Card, CodeLanguage, GuardedField, STARTS, StepLine, StepLineState,
-    Table, WARNING, draw::time_at, quoted, visible,
+    TAKEN_OVER, Table, WARNING, draw::time_at, quoted, visible,
 };
 use ledger::SubjectId;
 use maud::{Markup, html};
@@ -212,7 +212,7 @@ fn fields(fields: &[(String, String)]) -> Markup {
         @if !fields.is_empty() {
             dl {
                 @for (label, value) in fields {
-                    div.warning[label == WARNING] {
+                    div.warning[label == WARNING || label == TAKEN_OVER] {
                         dt { (visible::line(label)) }
                         dd data-planned[PLANNED.contains(&label.as_str())] { (lines(value)) }
                     }

@@ -2,6 +2,7 @@
 
 use super::card::{Clicks, card, notice};
 use super::layout::{Here, page};
+use super::parts::cluster_badge;
 use super::place::workloads;
 use crate::cards::{Card, Tone, draw::upper, visible};
 use crate::commands::grammar::{self, DRY_RUN, Field, Takes, WHY};
@@ -19,6 +20,8 @@ pub struct Form<'a> {
     /// The rooms that allow the command.
     pub rooms: Vec<&'a str>,
     pub room: &'a str,
+    /// The production clusters that the viewer may see. The form shows the badge of the chosen one.
+    pub production: Vec<&'a str>,
     /// The workload that the command changes, with its current state.
     pub workload: Vec<KnownObject>,
     /// Whether the policy needs a reason for the command with these values.
@@ -50,6 +53,8 @@ impl Form<'_> {
         fields.sort_by_key(|(field, value, _)| rank(field, value));
         let (first, more): (Vec<_>, Vec<_>) =
             fields.into_iter().partition(|(field, value, _)| rank(field, value) < 4);
+        let cluster = self.fields.iter().find(|(field, ..)| field.name == "cluster");
+        let cluster = cluster.map(|(_, value, _)| value.trim());
         page(
             self.command,
             Here::Help,
@@ -74,6 +79,9 @@ impl Form<'_> {
                         label { strong { "Room" } (select("form_room", self.rooms.iter().copied(), self.room, true)) }
                     } @else {
                         input type="hidden" name="form_room" value=(self.room);
+                    }
+                    @for name in &self.production {
+                        p data-production=(name) hidden[cluster != Some(*name)] { (cluster_badge(name, true)) }
                     }
                     div.buttons {
                         button.button.primary { "Send" }

@@ -89,10 +89,10 @@ impl SignInAttempt {
     }
 }
 
-async fn known(app: &App, known: &Discovery) -> Result<(Oidc, Result<Provider, String>), ErrorPage> {
-    let oidc = app.config.oidc.clone().ok_or(NONE)?;
+/// Returns the identity provider's metadata from the cache, or fetches it.
+async fn discover(oidc: &Oidc, known: &Discovery) -> Result<Provider, String> {
     let provider = known.get((), FRESH, PATIENCE, Provider::discover(oidc.issuer.clone())).await;
-    Ok((oidc, provider.unwrap_or_else(|| Err("the provider does not answer".into()))))
+    provider.unwrap_or_else(|| Err("the provider does not answer".into()))
 }
 
 /// Handles `GET /sign-in/oidc`, which redirects the browser to the provider.
@@ -101,9 +101,9 @@ pub(super) async fn begin(
     Extension(all): Extension<Discovery>,
     Query(query): Query<Onward>,
 ) -> Result<Response, ErrorPage> {
-    let (oidc, provider) = known(&app, &all).await?;
+    let oidc = app.config.oidc.clone().ok_or(NONE)?;
     let to = onward(query.to.as_deref());
-    let provider = match provider {
+    let provider = match discover(&oidc, &all).await {
         Ok(provider) => provider,
         Err(why) => return Ok(failed(&app, to, &why)),
     };
@@ -162,7 +162,8 @@ pub(super) async fn done(
     headers: HeaderMap,
     Query(answer): Query<RedirectQuery>,
 ) -> Result<Response, ErrorPage> {
-    let (oidc, provider) = known(&app, &all).await?;
+    let oidc = app.config.oidc.clone().ok_or(NONE)?;
+    let provider = discover(&oidc, &all).await;
     let attempt = SignInAttempt::read(&app, &headers);
     let state = answer.state.unwrap_or_default();
     let attempt = attempt.filter(|attempt| attempt.derive("state").as_bytes().ct_eq(state.as_bytes()).into());

@@ -1,0 +1,135 @@
+//! Finds the positions of secrets in a JSON text, so that masking can keep every other byte.
+//!
+//! Petrel never shows JSON that it has parsed and serialised again. Parsing drops duplicate keys
+//! and decodes escape sequences, so a requester could hide a shell command from approvers.
+
+use super::code::regex;
+use super::placeholder_prefix;
+use regex::{Match, Matches, Regex};
+use serde_json::Value;
+use std::{ops::Range, sync::LazyLock};
+
+/// A function that returns the text to show instead of a secret. Its second argument is the number
+/// of replaced bytes, which differs from the secret's length if the secret was escaped.
+pub type Replacer<'a> = &'a mut dyn FnMut(&str, usize) -> String;
+
+/// Matches the strings, brackets and other literals of valid JSON.
+static TOKEN: LazyLock<Regex> = LazyLock::new(|| regex(r#""(?:[^"\\]|\\.)*"|[\[\]{}]|[A-Za-z0-9.+-]+"#));
+
+/// Matches the escape sequences that deeply nested JSON in JSON strings needs. Each level doubles
+/// the backslashes, unless a backslash is written as its character code.
+static DEEP_ESCAPE: LazyLock<Regex> = LazyLock::new(|| regex(r"\\{16}|\\u005[cC]"));
+
+/// Replaces the secrets that `mask` finds in a JSON object or array, and keeps every other byte.
+/// Returns `None` if the text is no such JSON, has duplicate keys, or is nested too deeply.
+pub fn replace_in_json(
+    text: &str,
+    mask: fn(&mut Value, Replacer<'_>),
+    hidden: Replacer<'_>,
+) -> Option<String> {
+    if !text.starts_with(['{', '[']) || DEEP_ESCAPE.is_match(text) {
+        return None;
+    }
+    let mut masked: Value = serde_json::from_str(text).ok()?;
+    let (prefix, mut secrets) = (placeholder_prefix(), Vec::new());
+    mask(&mut masked, &mut |secret, length| {
+        secrets.push((secret.to_string(), length));
+        format!("{prefix}{})", secrets.len() - 1)
+    });
+    let tokens = TOKEN.find_iter(text);
+    let mut locator = Locator { text, tokens, prefix: &prefix, secrets: &secrets, found: Vec::new() };
+    locator.value(&masked)?;
+    // A placeholder is missing if it became a part of another secret.
+    if locator.found.len() != secrets.len() {
+        return None;
+    }
+    let (mut shown, mut done) = (String::with_capacity(text.len()), 0);
+    for (span, secret) in locator.found {
+        shown.push_str(&text[done..span.start]);
+        shown.push_str(&hidden(secret, span.len()));
+        done = span.end;
+    }
+    shown.push_str(&text[done..]);
+    Some(shown)
+}
+
+/// Compares a JSON text with its masked value, to find the span that each placeholder stands for.
+/// Its methods return `None` if the two differ in anything else.
+struct Locator<'a> {
+    text: &'a str,
+    tokens: Matches<'static, 'a>,
+    /// A placeholder consists of this prefix, an index into `secrets`, and a closing parenthesis.
+    prefix: &'a str,
+    /// Each secret, and the number of bytes that its placeholder replaces in the decoded string.
+    secrets: &'a [(String, usize)],
+    /// The span in `text` of each secret, in the order of the text.
+    found: Vec<(Range<usize>, &'a str)>,
+}
+
+impl<'a> Locator<'a> {
+    /// Reads the next value of the text. `masked` is the same value with placeholders.
+    fn value(&mut self, masked: &Value) -> Option<()> {
+        let token = self.tokens.next()?;
+        let closing = match (token.as_str(), masked) {
+            ("{", Value::Object(fields)) => {
+                // An object with duplicate keys has more fields in the text, so no `}` follows.
+                for _ in 0..fields.len() {
+                    let name: String = serde_json::from_str(self.tokens.next()?.as_str()).ok()?;
+                    self.value(fields.get(&name)?)?;
+                }
+                "}"
+            }
+            ("[", Value::Array(items)) => {
+                items.iter().try_for_each(|item| self.value(item))?;
+                "]"
+            }
+            _ => return self.literal(token, masked),
+        };
+        (self.tokens.next()?.as_str() == closing).then_some(())
+    }
+
+    fn literal(&mut self, token: Match<'_>, masked: &Value) -> Option<()> {
+        match (serde_json::from_str::<Value>(token.as_str()).ok()?, masked) {
+            (Value::String(original), Value::String(masked)) => {
+                self.string(token.start() + 1, &original, masked)
+            }
+            (Value::Number(_), Value::String(masked)) => {
+                let (secret, _) = self.secret(masked.strip_prefix(self.prefix)?.strip_suffix(')')?)?;
+                self.found.push((token.range(), secret));
+                Some(())
+            }
+            (original, _) => (original == *masked).then_some(()),
+        }
+    }
+
+    /// Finds the secrets of the string that begins at `start`. `original` is its decoded content.
+    fn string(&mut self, start: usize, original: &str, masked: &str) -> Option<()> {
+        let mut parts = masked.split(self.prefix);
+        let first = parts.next()?;
+        let (mut rest, mut at) = (original.strip_prefix(first)?, self.end_of(start, first));
+        for part in parts {
+            let (index, visible) = part.split_once(')')?;
+            let (secret, length) = self.secret(index)?;
+            let (replaced, after) = rest.split_at_checked(length)?;
+            let end = self.end_of(at, replaced);
+            self.found.push((at..end, secret));
+            rest = after.strip_prefix(visible)?;
+            at = self.end_of(end, visible);
+        }
+        rest.is_empty().then_some(())
+    }
+
+    fn secret(&self, index: &str) -> Option<(&'a str, usize)> {
+        let (secret, length) = self.secrets.get(index.parse::<usize>().ok()?)?;
+        Some((secret.as_str(), *length))
+    }
+
+    /// Returns where the characters `decoded` end in the text, in which they begin at `start`.
+    fn end_of(&self, start: usize, decoded: &str) -> usize {
+        decoded.chars().fold(start, |at, character| match &self.text.as_bytes()[at..] {
+            [b'\\', b'u', ..] => at + r"\u0000".len() * character.len_utf16(),
+            [b'\\', ..] => at + 2,
+            _ => at + character.len_utf8(),
+        })
+    }
+}
